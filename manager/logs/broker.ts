@@ -201,8 +201,9 @@ export class LogBroker {
     }
     for (const id of subscription.services) {
       for (const task of this.#store.find('task', 'service', id)) {
-        // Tasks that have not run have no lines. Only a following reader waits for them.
-        const hasLines = taskStateRank[task.Status.State] >= taskStateRank.running;
+        // A task is `starting` until its health check passes, and its lines say why that takes long. Tasks in
+        // earlier states have no lines, and only a following reader waits for them.
+        const hasLines = taskStateRank[task.Status.State] >= taskStateRank.starting;
         if (subscription.follow || hasLines) this.#addSource(subscription, task);
       }
     }

@@ -1,7 +1,8 @@
 /** `shoal service logs` with real containers, compared with the output of the stock docker command. */
 import assert from 'node:assert/strict';
-import { formCluster } from '../cluster.ts';
+import { formCluster, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { create, waitForReason } from '../requests.ts';
 
 describe('lab: service logs', () => {
   let lab: Lab;
@@ -68,5 +69,20 @@ describe('lab: service logs', () => {
     const logs = await host.shoal('service', 'logs', '--raw', stdout.trim().split('\n')[0]!);
     assert.equal(logs.stdout, 'line 1\nline 2\nline 3\n');
     await assert.rejects(host.shoal('service', 'logs', 'nobody'), /no such task or service: nobody/);
+  });
+
+  it('prints the lines of a task whose health check has not passed yet', async () => {
+    const health = ['--health-cmd', 'false', '--health-start-period', '1h'];
+    const program = ['busybox:lab', 'sh', '-c', 'echo waiting for the database; sleep 1000000'];
+    await create(host, 'slow', '--network', 'host', ...health, ...program);
+    await waitForReason(host, 'slow', /waiting for the health check to pass/);
+    for (const client of ['shoal', 'docker'] as const) {
+      const logs = async () => (await host[client]('service', 'logs', '--raw', 'slow')).stdout;
+      assert.equal(
+        await waitFor('a line', 10_000, async () => (await logs()) || undefined),
+        'waiting for the database\n',
+      );
+    }
+    assert.equal((await tasksOf(host, 'slow'))[0]?.Status.State, 'starting');
   });
 });

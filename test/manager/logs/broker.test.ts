@@ -80,6 +80,22 @@ describe('logs/broker', () => {
     assert.equal(sink.messages[1]?.messages?.[0]?.context?.node_id, 'node2');
   });
 
+  it('asks the node of a task that is starting, and not that of a task whose container has not started', () => {
+    for (const [id, state] of [
+      ['node3', 'starting'],
+      ['node4', 'ready'],
+    ] as const) {
+      bed.commit(
+        { op: 'create', kind: 'node', object: makeNode(id) },
+        { op: 'create', kind: 'task', object: makeTask(state, id, state) },
+      );
+    }
+    const [starting, ready] = [listen(asId<NodeId>('node3')), listen(asId<NodeId>('node4'))];
+    read({ service_ids: ['service1'] });
+    assert.equal(starting.sink.messages.length, 1);
+    assert.equal(ready.sink.messages.length, 0);
+  });
+
   it('reports a node that is down at once, and does not wait for it', async () => {
     bed.commit({
       op: 'merge',
