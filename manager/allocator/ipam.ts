@@ -15,6 +15,7 @@ import {
   formatSubnet,
   lastOf,
   overlaps,
+  parseAddress,
   parseSubnet,
   type Subnet,
   sizeOf,
@@ -25,9 +26,19 @@ import type { ClaimsView } from '../model/view.ts';
 
 const defaultPool = '10.0.0.0/8';
 const defaultSubnetSize = 24;
-/** The ingress network has the same id as in Docker. Others follow. */
-const ingressVxlanId = 4096;
-const firstVxlanId = 4097;
+/**
+ * Where the search in the default pool starts. A host can't reach other machines in a subnet of its bridges, and no
+ * node sees the networks behind its router, so subnets come from a part that well-known defaults leave alone: 10.0 to
+ * 10.20 (clouds, Docker Swarm, OpenVPN), 10.32 to 10.47 (Weave, k3s), 10.64 and up (VPN providers, podman,
+ * Kubernetes), 10.128 and up (Google Cloud, Azure, OpenShift, flannel).
+ */
+const defaultPoolStart = parseAddress('10.57.0.0')!.value;
+/**
+ * A Docker Swarm counts its ids from 4096, and a host can have each id only once for a UDP port. Ours start where no
+ * Swarm on the same host arrives.
+ */
+const ingressVxlanId = 5_700_000;
+const firstVxlanId = ingressVxlanId + 1;
 const lastVxlanId = 2 ** 24 - 1;
 /**
  * Prefix length of a network's IPv6 subnet. A cluster has 2^16 of them within its own 48-bit prefix in fd00::/8 (RFC
@@ -35,7 +46,7 @@ const lastVxlanId = 2 ** 24 - 1;
  */
 const localPrefixBits = 64;
 
-type Pools = Pick<Cluster, 'ID' | 'DefaultAddrPool' | 'SubnetSize'>;
+type Pools = Pick<Cluster, 'ID' | 'DefaultAddrPool' | 'SubnetSize' | 'Private'>;
 
 /**
  * The complete IPAM options of a network: the subnets of its spec, or new ones that don't overlap `taken` (IPv4 from
@@ -123,7 +134,7 @@ export function allocateDriverState(
   return { Name, Options: { ...Options, [vxlanIdListOption]: ids.join(',') } };
 }
 
-/** Reuses an id after sixteen million networks. */
+/** Reuses an id after eleven million networks. */
 function lowestFree(isFree: (id: number) => boolean): number | undefined {
   for (let id = firstVxlanId; id <= lastVxlanId; id += 1) if (isFree(id)) return id;
   return undefined;
@@ -132,8 +143,11 @@ function lowestFree(isFree: (id: number) => boolean): number | undefined {
 function freeSubnet(cluster: Pools | undefined, taken: readonly Subnet[]): Subnet | undefined {
   const pools = cluster?.DefaultAddrPool?.length ? cluster.DefaultAddrPool : [defaultPool];
   const prefixBits = cluster?.SubnetSize || defaultSubnetSize;
+  const isDefault = pools.join() === defaultPool && !cluster?.Private.IsAddrPoolGiven;
   for (const pool of subnetsOf(pools.map((Subnet) => ({ Subnet })))) {
-    const found = pool.family === 4 ? firstFree(pool, prefixBits, taken) : undefined;
+    if (pool.family !== 4) continue;
+    const preferred = isDefault ? firstFree(pool, prefixBits, taken, defaultPoolStart) : undefined;
+    const found = preferred ?? firstFree(pool, prefixBits, taken);
     if (found) return found;
   }
   return undefined;
@@ -154,15 +168,20 @@ function hashOf(text: string): bigint {
   return hash;
 }
 
-/** The first subnet of this size in `pool` that overlaps none of `taken`. */
-function firstFree(pool: Subnet, prefixBits: number, taken: readonly Subnet[]): Subnet | undefined {
+/** The first subnet of this size in `pool` from address `from` on that overlaps none of `taken`. */
+function firstFree(
+  pool: Subnet,
+  prefixBits: number,
+  taken: readonly Subnet[],
+  from = pool.base,
+): Subnet | undefined {
   if (pool.prefixBits > prefixBits) return undefined;
   const { family } = pool;
   const size = sizeOf({ family, prefixBits });
   const sorted = taken
     .filter((other) => other.family === family)
     .sort((a, b) => (a.base < b.base ? -1 : a.base > b.base ? 1 : 0));
-  let base = pool.base;
+  let base = ((from + size - 1n) / size) * size;
   for (const other of sorted) {
     if (!overlaps({ family, base, prefixBits }, other)) continue;
     base = ((lastOf(other) + size) / size) * size;

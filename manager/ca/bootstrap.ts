@@ -143,6 +143,7 @@ export async function bootstrapCluster(options: BootstrapOptions): Promise<Boots
     Private: {
       CaKeyPem: root.keyPem,
       NetworkKeys: newNetworkKeys(random),
+      ...(options.defaultAddrPool?.length ? { IsAddrPoolGiven: true } : {}),
       ...(Spec.EncryptionConfig.AutoLockManagers ? { UnlockKey: newUnlockKey(random) } : {}),
     },
   };

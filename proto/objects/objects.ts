@@ -99,6 +99,8 @@ export interface Cluster extends Meta<ClusterId> {
     /** The key that unlocks managers' disks while autolock is on. */
     UnlockKey?: string;
     NetworkKeys: NetworkKey[];
+    /** The user chose DefaultAddrPool, so it is used from its start even if it equals the default. */
+    IsAddrPoolGiven?: true;
     /** When the keys were last rotated; ms since the epoch. Absent before the first time. */
     NetworkKeysSince?: number;
     /** After a restore from a backup: the time (ms since the epoch) until which missing nodes are awaited. */

@@ -109,7 +109,7 @@ describe('lab: other containers on the cluster’s networks', () => {
         /network none-such not found/,
       );
       await assert.rejects(
-        host.docker('run', '--network', 'open', '--ip', '10.0.1.77', ...idle),
+        host.docker('run', '--network', 'open', '--ip', '10.57.1.77', ...idle),
         /assigns addresses itself/,
       );
     }

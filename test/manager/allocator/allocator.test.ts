@@ -81,7 +81,7 @@ describe('allocator: networks', () => {
     const world = onNetwork([]);
     assert.deepEqual(networkOf(world, 'net').IPAMOptions, {
       Driver: { Name: 'default' },
-      Configs: [{ Subnet: '10.0.0.0/24', Gateway: '10.0.0.1' }],
+      Configs: [{ Subnet: '10.57.0.0/24', Gateway: '10.57.0.1' }],
     });
     propose(world, [
       { op: 'create', kind: 'network', object: makeNetwork('b') },
@@ -94,7 +94,7 @@ describe('allocator: networks', () => {
     ]);
     assert.deepEqual(
       ['b', 'c', 'host'].map((id) => networkOf(world, id).IPAMOptions.Configs[0]?.Subnet),
-      ['10.0.1.0/24', '10.0.2.0/24', undefined],
+      ['10.57.1.0/24', '10.57.2.0/24', undefined],
     );
   });
 
@@ -122,9 +122,9 @@ describe('allocator: networks', () => {
   });
 
   it('avoid subnets of other networks and the nodes’ own addresses', () => {
-    const world = onNetwork([{ Subnet: '10.0.0.0/23' }]).node('h1', { Status: { Addr: '10.0.2.7' } });
+    const world = onNetwork([{ Subnet: '10.57.0.0/23' }]).node('h1', { Status: { Addr: '10.57.2.7' } });
     propose(world, [{ op: 'create', kind: 'network', object: makeNetwork('b') }]);
-    assert.equal(networkOf(world, 'b').IPAMOptions.Configs[0]?.Subnet, '10.0.3.0/24');
+    assert.equal(networkOf(world, 'b').IPAMOptions.Configs[0]?.Subnet, '10.57.3.0/24');
   });
 
   it('keep the subnet that was requested', () => {
@@ -188,7 +188,7 @@ describe('allocator: addresses', () => {
       { op: 'create', kind: 'service', object: makeService('web', spec) },
       ...creations(['t1']),
     ]);
-    assert.equal(addressOf(world.task('t1')), '10.0.0.2/24');
+    assert.equal(addressOf(world.task('t1')), '10.57.0.2/24');
   });
 
   it('are not reused soon after their release while others are free', () => {

@@ -105,7 +105,7 @@ const vips = (service: Service) => (service.Endpoint.VirtualIPs ?? []).map(({ Ad
 const addresses = (task: Task) => (task.NetworksAttachments ?? []).flatMap((one) => one.Addresses);
 
 describe('allocator: vxlan ids', () => {
-  it('there is one for each IPv4 subnet, ascending; the ingress network has Docker’s', () => {
+  it('there is one for each IPv4 subnet, ascending; far from those of a Docker Swarm', () => {
     const cluster = new Cluster({ ingress: { Ingress: true }, a: {} });
     const Configs = [{ Subnet: '10.7.0.0/24' }, { Subnet: '10.8.0.0/24' }, { Subnet: 'fd07::/64' }];
     const Options = { 'com.docker.network.driver.mtu': '1400' };
@@ -116,22 +116,22 @@ describe('allocator: vxlan ids', () => {
     });
     assert.deepEqual(
       ['ingress', 'a', 'b'].map((id) => vxlanIdsOf(cluster.net(id))),
-      [[4096], [4097], [4098, 4099]],
+      [[5700000], [5700001], [5700002, 5700003]],
     );
     assert.deepEqual(cluster.net('b').DriverState, {
       Name: 'overlay',
-      Options: { ...Options, 'com.docker.network.driver.overlay.vxlanid_list': '4098,4099' },
+      Options: { ...Options, 'com.docker.network.driver.overlay.vxlanid_list': '5700002,5700003' },
     });
   });
 
   it('are never reused, because a disconnected host may still have the old interface', () => {
     const cluster = new Cluster({ a: {}, b: {} });
     cluster.apply([{ op: 'remove', kind: 'network', id: 'b' as NetworkId }]);
-    assert.deepEqual(vxlanIdsOf(cluster.make('c')), [4099]);
+    assert.deepEqual(vxlanIdsOf(cluster.make('c')), [5700003]);
     const snapshot = cluster.store.snapshot();
     cluster.apply([{ op: 'remove', kind: 'network', id: 'c' as NetworkId }]);
     cluster.store.restore(cluster.store.index, snapshot);
-    assert.deepEqual(vxlanIdsOf(cluster.make('d')), [4100]);
+    assert.deepEqual(vxlanIdsOf(cluster.make('d')), [5700004]);
   });
 
   it('are added to a network of an earlier version', () => {
@@ -142,7 +142,7 @@ describe('allocator: vxlan ids', () => {
     cluster.reconcile('subnets');
     assert.deepEqual(
       [vxlanIdsOf(cluster.net('old')), cluster.net('old').IPAMOptions.Configs],
-      [[4097], Configs],
+      [[5700001], Configs],
     );
   });
 });
@@ -152,8 +152,8 @@ describe('allocator: virtual addresses', () => {
     const cluster = new Cluster({ a: {}, b: {} });
     const service = cluster.serve('web', ['a', 'b']);
     assert.deepEqual(service.Endpoint.VirtualIPs, [
-      { NetworkID: 'a', Addr: '10.0.0.2/24' },
-      { NetworkID: 'b', Addr: '10.0.1.2/24' },
+      { NetworkID: 'a', Addr: '10.57.0.2/24' },
+      { NetworkID: 'b', Addr: '10.57.1.2/24' },
     ]);
     assert.deepEqual(vips(cluster.serve('rr', ['a'], { EndpointSpec: { Mode: 'dnsrr' } })), []);
   });
@@ -165,12 +165,12 @@ describe('allocator: virtual addresses', () => {
       TaskTemplate: { Networks: networks.map((Target) => ({ Target })) },
       ...(mode ? { EndpointSpec: { Mode: mode } } : {}),
     });
-    assert.deepEqual(vips(cluster.update('web', on(['b', 'a']))), ['10.0.1.2/24', '10.0.0.2/24']);
-    assert.deepEqual(vips(cluster.update('web', on(['b']))), ['10.0.1.2/24']);
+    assert.deepEqual(vips(cluster.update('web', on(['b', 'a']))), ['10.57.1.2/24', '10.57.0.2/24']);
+    assert.deepEqual(vips(cluster.update('web', on(['b']))), ['10.57.1.2/24']);
     assert.deepEqual(vips(cluster.update('web', on(['b'], 'dnsrr'))), []);
-    assert.deepEqual(vips(cluster.serve('next', ['a', 'b'])), ['10.0.0.3/24', '10.0.1.3/24']);
+    assert.deepEqual(vips(cluster.serve('next', ['a', 'b'])), ['10.57.0.3/24', '10.57.1.3/24']);
     cluster.apply([{ op: 'remove', kind: 'service', id: 'next' as ServiceId }]);
-    assert.deepEqual(vips(cluster.serve('last', ['a'])), ['10.0.0.4/24']);
+    assert.deepEqual(vips(cluster.serve('last', ['a'])), ['10.57.0.4/24']);
   });
 
   it('without one, tasks wait with the reason; both get one when an address is released', () => {
@@ -196,7 +196,10 @@ describe('allocator: virtual addresses', () => {
     cluster.serve('b', ['late']);
     cluster.reconcile('subnets');
     cluster.reconcile('everything');
-    assert.deepEqual([...vips(cluster.get('a')), ...vips(cluster.get('b'))], ['10.0.0.2/24', '10.0.0.3/24']);
+    assert.deepEqual(
+      [...vips(cluster.get('a')), ...vips(cluster.get('b'))],
+      ['10.57.0.2/24', '10.57.0.3/24'],
+    );
   });
 });
 
@@ -233,13 +236,13 @@ describe('allocator: published ports', () => {
     const cluster = new Cluster({ ingress: { Ingress: true }, a: {} });
     const service = cluster.serve('web', ['a'], publish({ TargetPort: 80, PublishedPort: 8080 }));
     assert.deepEqual(service.Endpoint.VirtualIPs, [
-      { NetworkID: 'ingress', Addr: '10.0.0.2/24' },
-      { NetworkID: 'a', Addr: '10.0.1.2/24' },
+      { NetworkID: 'ingress', Addr: '10.57.0.2/24' },
+      { NetworkID: 'a', Addr: '10.57.1.2/24' },
     ]);
     cluster.tasks('web', ['t1']);
     assert.deepEqual(cluster.task('t1').NetworksAttachments, [
-      { NetworkID: 'ingress', Addresses: ['10.0.0.3/24'] },
-      { NetworkID: 'a', Addresses: ['10.0.1.3/24'] },
+      { NetworkID: 'ingress', Addresses: ['10.57.0.3/24'] },
+      { NetworkID: 'a', Addresses: ['10.57.1.3/24'] },
     ]);
   });
 
@@ -273,14 +276,14 @@ describe('allocator: the nodes’ own addresses', () => {
       .serve('web', ['a', 'b'], { EndpointSpec: { Mode: 'dnsrr' } });
     cluster.tasks('web', ['t1', 't2', 't3']);
     cluster.assign('t1', 'h1');
-    assert.deepEqual(cluster.nodeAddresses('h1'), ['10.0.0.5/24', '10.0.1.5/24']);
+    assert.deepEqual(cluster.nodeAddresses('h1'), ['10.57.0.5/24', '10.57.1.5/24']);
     cluster.assign('t2', 'h1');
     cluster.assign('t3', 'h2');
     assert.deepEqual(
       [cluster.nodeAddresses('h1'), cluster.nodeAddresses('h2')],
       [
-        ['10.0.0.5/24', '10.0.1.5/24'],
-        ['10.0.0.6/24', '10.0.1.6/24'],
+        ['10.57.0.5/24', '10.57.1.5/24'],
+        ['10.57.0.6/24', '10.57.1.6/24'],
       ],
     );
   });
@@ -311,12 +314,12 @@ describe('allocator: the nodes’ own addresses', () => {
     assert.equal(cluster.reconcile('node/h1', now + 2 * addressCooldownMs), undefined);
     cluster.end('t2', now + 2 * addressCooldownMs);
     assert.equal(cluster.reconcile('node/h1', now + 2 * addressCooldownMs), now + 3 * addressCooldownMs);
-    assert.deepEqual(cluster.nodeAddresses('h1'), ['10.0.0.4/24']);
+    assert.deepEqual(cluster.nodeAddresses('h1'), ['10.57.0.4/24']);
     cluster.reconcile('node/h1', now + 3 * addressCooldownMs);
     assert.deepEqual(cluster.nodeAddresses('h1'), []);
     cluster.tasks('web', ['t3'], now + 3 * addressCooldownMs);
     cluster.assign('t3', 'h1', now + 3 * addressCooldownMs);
-    assert.deepEqual(cluster.nodeAddresses('h1'), ['10.0.0.4/24']);
+    assert.deepEqual(cluster.nodeAddresses('h1'), ['10.57.0.4/24']);
     cluster.apply([
       { op: 'remove', kind: 'service', id: 'web' as ServiceId },
       { op: 'remove', kind: 'network', id: 'a' as NetworkId },
@@ -355,11 +358,11 @@ describe('allocator: the nodes’ own addresses', () => {
     cluster.reconcile('everything');
     assert.deepEqual(
       ['d1', 'd2', 'h1'].map((id) => cluster.nodeAddresses(id)),
-      [['10.0.0.3/24'], ['10.0.0.4/24'], []],
+      [['10.57.0.3/24'], ['10.57.0.4/24'], []],
     );
     cluster.apply([{ op: 'remove', kind: 'service', id: 'web' as ServiceId }]);
     cluster.reconcile('everything', now + 2 * addressCooldownMs);
-    assert.deepEqual(cluster.nodeAddresses('d1'), ['10.0.0.3/24']);
+    assert.deepEqual(cluster.nodeAddresses('d1'), ['10.57.0.3/24']);
   });
 
   it('are added for tasks that were assigned by an earlier version', () => {
@@ -367,7 +370,7 @@ describe('allocator: the nodes’ own addresses', () => {
     cluster.node('h1').serve('web', ['a']);
     cluster.running('web', 'h1', { NetworksAttachments: [{ NetworkID: 'a' as NetworkId, Addresses: [] }] });
     cluster.reconcile('everything');
-    assert.deepEqual(cluster.nodeAddresses('h1'), ['10.0.0.3/24']);
+    assert.deepEqual(cluster.nodeAddresses('h1'), ['10.57.0.3/24']);
   });
 });
 
@@ -375,29 +378,29 @@ describe('allocator: IPv6', () => {
   it('a subnet of the cluster’s own prefix, and an address of each family for task, service and node', () => {
     const cluster = new Cluster({ six: { IPv6Enabled: true }, other: { IPv6Enabled: true } });
     const [four, six] = cluster.net('six').IPAMOptions.Configs;
-    assert.equal(four?.Subnet, '10.0.0.0/24');
+    assert.equal(four?.Subnet, '10.57.0.0/24');
     assert.match(six?.Subnet ?? '', /^fd[0-9a-f]{2}:[0-9a-f:]+::\/64$/);
     assert.notEqual(cluster.net('other').IPAMOptions.Configs[1]?.Subnet, six?.Subnet);
-    assert.deepEqual(vxlanIdsOf(cluster.net('six')), [4097]);
+    assert.deepEqual(vxlanIdsOf(cluster.net('six')), [5700001]);
     cluster.node('h1').serve('web', ['six']);
     cluster.tasks('web', ['t1']);
     cluster.assign('t1', 'h1');
     const local = six!.Subnet!.replace('/64', '');
     assert.equal(six?.Gateway, `${local}1`);
-    assert.deepEqual(vips(cluster.get('web')), ['10.0.0.2/24', `${local}2/64`]);
-    assert.deepEqual(addresses(cluster.task('t1')), ['10.0.0.3/24', `${local}3/64`]);
-    assert.deepEqual(cluster.nodeAddresses('h1'), ['10.0.0.4/24', `${local}4/64`]);
+    assert.deepEqual(vips(cluster.get('web')), ['10.57.0.2/24', `${local}2/64`]);
+    assert.deepEqual(addresses(cluster.task('t1')), ['10.57.0.3/24', `${local}3/64`]);
+    assert.deepEqual(cluster.nodeAddresses('h1'), ['10.57.0.4/24', `${local}4/64`]);
   });
 
   it('subnets in the spec are used unchanged', () => {
     const Configs = [{ Subnet: 'fd12:1::/80', Gateway: 'fd12:1::ff', IPRange: 'fd12:1::100/120' }];
     const cluster = new Cluster({ six: { IPv6Enabled: true, IPAMOptions: { Configs } } });
     assert.deepEqual(cluster.net('six').IPAMOptions.Configs, [
-      { Subnet: '10.0.0.0/24', Gateway: '10.0.0.1' },
+      { Subnet: '10.57.0.0/24', Gateway: '10.57.0.1' },
       ...Configs,
     ]);
     cluster.serve('web', ['six']);
-    assert.deepEqual(vips(cluster.get('web')), ['10.0.0.2/24', 'fd12:1::100/80']);
+    assert.deepEqual(vips(cluster.get('web')), ['10.57.0.2/24', 'fd12:1::100/80']);
   });
 });
 

@@ -100,7 +100,7 @@ describe('stack: from the compose file to running tasks', () => {
       (task) => task.NetworksAttachments?.flatMap((one) => one.Addresses) ?? [],
     );
     assert.equal(new Set(addresses).size, 9);
-    assert.ok(addresses.every((address) => address.startsWith('10.0.1.')));
+    assert.ok(addresses.every((address) => address.startsWith('10.57.0.')));
     assert.ok(cluster.proposals <= 6, `${cluster.proposals} proposals`);
   });
 
@@ -123,7 +123,7 @@ describe('stack: from the compose file to running tasks', () => {
     assert.deepEqual(
       [failed, other, next].map((task) => task?.NetworksAttachments?.[0]?.Addresses[0]),
       // The service has the first one, the two nodes those in between.
-      ['10.0.1.3/24', '10.0.1.4/24', '10.0.1.7/24'],
+      ['10.57.0.3/24', '10.57.0.4/24', '10.57.0.7/24'],
     );
     assert.equal(cluster.store.get('task', other!.ID)?.Version.Index, other!.Version.Index);
   });
