@@ -26,7 +26,8 @@ import { concernsAgent } from './assignments.ts';
 import { Coalescer } from './coalescer.ts';
 import { wireDuration } from './container-spec.ts';
 import { EndpointPublisher, type WatchHandle } from './endpoints/endpoint-publisher.ts';
-import { KeepaliveMonitor, type KeepaliveMonitorOptions } from './liveness/keepalive-monitor.ts';
+import type { Probed } from './liveness/host-probe.ts';
+import { KeepaliveMonitor } from './liveness/keepalive-monitor.ts';
 import {
   basePeriodMsOf,
   downAfterMs,
@@ -35,6 +36,7 @@ import {
   SessionTable,
   timeoutReason,
 } from './liveness/session-heartbeats.ts';
+import { SlowDaemons } from './liveness/slow-daemons.ts';
 import { isShoalAgent, isStockEngine } from './message-conversion.ts';
 import { readyFields, sessionMessage } from './registration.ts';
 import { SendQueue } from './send-queue.ts';
@@ -71,7 +73,7 @@ export interface DispatcherOptions {
   readonly observeConvergence?: ((tookMs: number) => void) | undefined;
   /** Whether agents are waiting for this manager to accept their connections. */
   readonly isBehind?: (() => boolean) | undefined;
-  readonly isHostUp?: KeepaliveMonitorOptions['isHostUp'];
+  readonly isHostUp?: ((nodeId: NodeId, probed?: Probed) => Promise<boolean>) | undefined;
 }
 
 /** An open session. */
@@ -124,7 +126,12 @@ export class Dispatcher {
       observeConvergence: options.observeConvergence,
     });
     this.#loopTime = new LoopTime(options.clock, options.isBehind);
-    this.#table = new SessionTable(options.clock, this.#loopTime, (missed) => this.#onMissed(missed));
+    this.#table = new SessionTable(
+      options.clock,
+      this.#loopTime,
+      (missed) => this.#onMissed(missed),
+      this.#slowDaemons(options),
+    );
     this.keepalives = new KeepaliveMonitor({
       ...options,
       time: this.#loopTime,
@@ -342,6 +349,19 @@ export class Dispatcher {
   }
 
   // -------------------------------------------------------------- nodes that are lost
+
+  #slowDaemons({ isHostUp }: DispatcherOptions): SlowDaemons | undefined {
+    if (isHostUp === undefined) return undefined;
+    return new SlowDaemons({
+      time: this.#loopTime,
+      hasDisconnected: (nodeId) => this.#connections.get(nodeId)?.hasLeft === true,
+      // A slow leader has no connection to its successor, but its port still accepts connections.
+      probe: async (nodeId) => {
+        if (this.#connections.has(nodeId)) return isHostUp(nodeId);
+        return this.#store.get('node', nodeId)?.ManagerStatus !== undefined && isHostUp(nodeId, 'daemon');
+      },
+    });
+  }
 
   #onMissed(missed: Missed): void {
     const connection = this.#connections.get(missed.nodeId);

@@ -10,11 +10,14 @@ import type { View } from '../../model/view.ts';
 const usualClusterPort = 2377;
 const hostCheckTimeoutMs = 5_000;
 
+/** What a probe looks for: the host, or a daemon that listens on it, in which case a refusal does not count. */
+export type Probed = 'host' | 'daemon';
+
 /** Resolves with whether `host` responded at `port` within `timeoutMs`. Rejects for an invalid port. */
-export type ProbeHost = (host: string, port: number, timeoutMs: number) => Promise<boolean>;
+export type ProbeHost = (host: string, port: number, timeoutMs: number, probed?: Probed) => Promise<boolean>;
 
 export function tcpProbe(clock: Clock): ProbeHost {
-  return (host, port, timeoutMs) =>
+  return (host, port, timeoutMs, probed = 'host') =>
     new Promise((resolve) => {
       const socket = connect({ host, port });
       const end = (isUp: boolean): void => {
@@ -27,7 +30,9 @@ export function tcpProbe(clock: Clock): ProbeHost {
         timer = clock.after(0, () => end(false));
       });
       socket.on('connect', () => end(true));
-      socket.on('error', (error: NodeJS.ErrnoException) => end(error.code === 'ECONNREFUSED'));
+      socket.on('error', (error: NodeJS.ErrnoException) =>
+        end(probed === 'host' && error.code === 'ECONNREFUSED'),
+      );
     });
 }
 
@@ -53,9 +58,9 @@ export function hostCheck(
   probe: ProbeHost,
   view: View,
   selfNodeId: string,
-): (nodeId: NodeId) => Promise<boolean> {
-  return async (nodeId) => {
+): (nodeId: NodeId, probed?: Probed) => Promise<boolean> {
+  return async (nodeId, probed) => {
     const { host, port } = probeTargetOf(view, nodeId, selfNodeId);
-    return host === '' || probe(host, port, hostCheckTimeoutMs).catch(() => true);
+    return host === '' || probe(host, port, hostCheckTimeoutMs, probed).catch(() => true);
   };
 }

@@ -9,6 +9,7 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { LoopTime } from '../../../proto/runtime/loop-time.ts';
 import type { Clock, Timer } from '../../../proto/runtime/runtime.ts';
 import type { View } from '../../model/view.ts';
+import { type SlowDaemons, type SlownessCheck, slowDaemonMs } from './slow-daemons.ts';
 
 /** The heartbeat period on a small cluster whose spec has none. */
 const defaultPeriodMs = 1_000;
@@ -25,6 +26,9 @@ const deliveryPeriods = 0.25;
 /** Once `manyNodes` have reconnected to a new leader, it waits for the rest until none has come for this time. */
 const returnGapMs = 5_000;
 const manyNodes = 100;
+/** A silent node's host is probed this long before its time runs out, so that a lost host is found no later. */
+const probeLead = { maxMs: 1_250, share: 0.4 };
+const slownessCheckMs = 250;
 
 /** The heartbeat period of the cluster's settings. */
 export function basePeriodMsOf(view: View): number {
@@ -60,6 +64,8 @@ interface Entry {
   /** When its time runs out, in the event loop's time. */
   dueMs: number;
   timer: Timer | undefined;
+  /** Set while its heartbeats are overdue. */
+  isSlow?: SlownessCheck | undefined;
 }
 
 /** A node whose time ran out. */
@@ -85,12 +91,15 @@ export class SessionTable {
   readonly #clock: Clock;
   readonly #time: LoopTime;
   readonly #onMissed: (missed: Missed) => void;
+  readonly #slowDaemons: SlowDaemons | undefined;
   readonly #entries = new Map<NodeId, Entry>();
   /** The number of expected nodes that have registered. */
   #returned = 0;
   #returningUntilMs = 0;
 
-  constructor(clock: Clock, time: LoopTime, onMissed: (missed: Missed) => void) {
+  /** Without `slowDaemons`, a slow daemon gets no more time than a lost one. */
+  constructor(clock: Clock, time: LoopTime, onMissed: (missed: Missed) => void, slowDaemons?: SlowDaemons) {
+    this.#slowDaemons = slowDaemons;
     this.#clock = clock;
     this.#time = time;
     this.#onMissed = onMissed;
@@ -168,19 +177,36 @@ export class SessionTable {
   #extend(nodeId: NodeId, entry: Entry, afterMs: number): void {
     const isSooner = afterMs < entry.afterMs;
     entry.afterMs = afterMs;
+    entry.isSlow = undefined;
     entry.dueMs = this.#time.ms() + afterMs;
     if (entry.timer !== undefined && !isSooner) return;
     entry.timer?.cancel();
-    this.#startTimer(nodeId, entry, afterMs);
+    this.#startTimer(nodeId, entry, afterMs - this.#probeLeadMs(entry));
+  }
+
+  /** 0 when the node's host is not probed. */
+  #probeLeadMs({ afterMs }: Entry): number {
+    if (this.#slowDaemons === undefined || afterMs >= slowDaemonMs) return 0;
+    return Math.min(probeLead.maxMs, afterMs * probeLead.share);
   }
 
   #startTimer(nodeId: NodeId, entry: Entry, waitMs: number): void {
     entry.timer = this.#clock.after(waitMs, () => {
       const dueMs = Math.max(entry.dueMs, entry.sessionId === undefined ? this.#returningUntilMs : 0);
       const remainingMs = dueMs - this.#time.ms();
-      if (remainingMs >= 1) return this.#startTimer(nodeId, entry, remainingMs);
+      const leadMs = this.#probeLeadMs(entry);
+      if (remainingMs - leadMs >= 1) return this.#startTimer(nodeId, entry, remainingMs - leadMs);
+      const wasWatched = entry.isSlow !== undefined;
+      if (leadMs > 0) entry.isSlow ??= this.#slowDaemons?.watch(nodeId);
+      const silentMs = entry.afterMs - remainingMs;
+      const isSlow = entry.isSlow?.(silentMs);
+      if (remainingMs >= 1) return this.#startTimer(nodeId, entry, Math.min(remainingMs, slownessCheckMs));
+      // When this timer was late, the first probe has only just started.
+      if (isSlow || (entry.isSlow && !wasWatched)) return this.#startTimer(nodeId, entry, slownessCheckMs);
       this.#entries.delete(nodeId);
-      this.#onMissed({ nodeId, sessionId: entry.sessionId, afterMs: entry.afterMs });
+      const hadMoreTime = leadMs > 0 && -remainingMs >= slownessCheckMs;
+      const afterMs = hadMoreTime ? Math.min(silentMs, slowDaemonMs) : entry.afterMs;
+      this.#onMissed({ nodeId, sessionId: entry.sessionId, afterMs });
     });
   }
 }

@@ -152,13 +152,13 @@ describe('keepalives in a large cluster', () => {
     assert.equal(await secondsUntilDown(), 3.75);
   });
 
-  describe('leave the time of 3.25 heartbeats', () => {
-    it('to a slow agent on a host that is up', async () => {
-      isHostUp = true;
-      await firstHeartbeat(1_000);
-      assert.equal(await secondsUntilDown(), 13);
-    });
+  it('leave 15 s to a slow agent on a host that is up', async () => {
+    isHostUp = true;
+    await firstHeartbeat(1_000);
+    assert.equal(await secondsUntilDown(), 15);
+  });
 
+  describe('leave the time of 3.25 heartbeats', () => {
     it('to an agent that ends its session to open another', async () => {
       (await firstHeartbeat(1_000)).close();
       channel.close();
