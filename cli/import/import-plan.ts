@@ -3,8 +3,9 @@
  * references are names, and the objects that can't be imported, each with the reason and what to do. Pure; the manager
  * decides about objects that exist already.
  */
-import { overlaps, parseSubnet, subnetsOf } from '../../manager/model/networks/ip-address.ts';
+
 import type { Labels } from '../../proto/objects/objects.ts';
+import { overlaps, parseSubnet, subnetsOf } from '../../proto/syntax/ip-address.ts';
 
 /** An object of Docker's API, with the fields that are used here. */
 interface Answer<S> {

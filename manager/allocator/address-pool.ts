@@ -12,7 +12,7 @@ import {
   parseAddress,
   parseSubnet,
   subnetsOf,
-} from '../model/networks/ip-address.ts';
+} from '../../proto/syntax/ip-address.ts';
 import { isRecent } from '../model/stored-time.ts';
 import { addressCooldownMs, type ClaimsView } from '../model/view.ts';
 

@@ -13,7 +13,6 @@ import type {
   Task,
 } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
-import type { Change } from '../model/change.ts';
 import {
   type Family,
   familyOf,
@@ -21,7 +20,8 @@ import {
   parseAddress,
   type Subnet,
   subnetsOf,
-} from '../model/networks/ip-address.ts';
+} from '../../proto/syntax/ip-address.ts';
+import type { Change } from '../model/change.ts';
 import {
   type Attachment,
   clusterAttachments,

@@ -11,9 +11,9 @@
 import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, NetworkAttachment, Service, Task } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
+import { hostOf } from '../../proto/syntax/ip-address.ts';
 import type { Change, ChangeOf } from '../model/change.ts';
 import { dataPlaneOf, hasRoutingMesh } from '../model/networks/data-plane.ts';
-import { hostOf } from '../model/networks/ip-address.ts';
 import { clusterAttachments, hasAddresses, ingressNetwork } from '../model/networks/network-attachment.ts';
 import { needsIngress } from '../model/networks/published-ports.ts';
 import {

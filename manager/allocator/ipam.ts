@@ -20,7 +20,7 @@ import {
   type Subnet,
   sizeOf,
   subnetsOf,
-} from '../model/networks/ip-address.ts';
+} from '../../proto/syntax/ip-address.ts';
 import { hasClusterAddresses } from '../model/networks/network-attachment.ts';
 import type { ClaimsView } from '../model/view.ts';
 

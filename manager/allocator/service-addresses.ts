@@ -1,6 +1,6 @@
 /** Decides whether a service has the ports and virtual addresses that its spec requires. */
 import type { Network, Service, ServiceSpec } from '../../proto/objects/objects.ts';
-import { familyOf } from '../model/networks/ip-address.ts';
+import { familyOf } from '../../proto/syntax/ip-address.ts';
 import { clusterAttachments, familiesOf, type NetworkLookup } from '../model/networks/network-attachment.ts';
 import { endpointOf, isIngressPort } from '../model/networks/published-ports.ts';
 import { sameValue } from '../model/services/spec-normalization.ts';

@@ -1,6 +1,6 @@
 /** The read-only interface to the replicated objects. */
 import type { NetworkId, ServiceId } from '../../proto/objects/ids.ts';
-import type { Family } from './networks/ip-address.ts';
+import type { Family } from '../../proto/syntax/ip-address.ts';
 import type { IdOf, Kind, ObjectOf } from './tables.ts';
 
 /** A read-only view of the store, for reconcilers and the API. */

@@ -9,8 +9,8 @@
 import type { NetworkId, ServiceId } from '../../proto/objects/ids.ts';
 import { vxlanIdListOption } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
+import { type Family, familyOf, hostOf } from '../../proto/syntax/ip-address.ts';
 import { ShardedMap } from '../event-loop/sharded-map.ts';
-import { type Family, familyOf, hostOf } from '../model/networks/ip-address.ts';
 import { portKey } from '../model/networks/published-ports.ts';
 import type { AnyObject, Kind, ObjectOf } from '../model/tables.ts';
 import { addressCooldownMs, type ClaimsView, type Holder } from '../model/view.ts';

@@ -7,8 +7,8 @@
  * order of their changes.
  */
 import type { NetworkId, ServiceId } from '../../proto/objects/ids.ts';
+import { type Family, familyOf } from '../../proto/syntax/ip-address.ts';
 import type { ApplyResult, Entry } from '../model/change.ts';
-import { type Family, familyOf } from '../model/networks/ip-address.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { type AnyObject, type IdOf, type Kind, type ObjectOf, tables } from '../model/tables.ts';
 import type { ClaimsView, Holder, View } from '../model/view.ts';

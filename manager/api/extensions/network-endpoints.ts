@@ -8,7 +8,7 @@ import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlaySe
 import type { ProgrammedNode } from '../../../proto/generated/shoal/v1/ProgrammedNode.ts';
 import type { ProgrammedResponse } from '../../../proto/generated/shoal/v1/ProgrammedResponse.ts';
 import type { ClusterNode, Network } from '../../../proto/objects/objects.ts';
-import { hostOf } from '../../model/networks/ip-address.ts';
+import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup, lookupNode } from '../http/lookup.ts';

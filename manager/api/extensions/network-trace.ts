@@ -10,7 +10,7 @@ import type { TraceWay } from '../../../proto/generated/shoal/v1/TraceWay.ts';
 import type { NetworkId, NodeId, TaskId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Service, Task } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import { hostOf } from '../../model/networks/ip-address.ts';
+import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import { clusterAttachments } from '../../model/networks/network-attachment.ts';
 import { isIngressPort } from '../../model/networks/published-ports.ts';
 import { reasonOf } from '../../model/task-reason.ts';

@@ -1,7 +1,7 @@
 /** The services and tasks on a network, as `docker network inspect --verbose` shows them, for the whole cluster. */
 import type { Network, PortConfig, Service, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
-import { hostOf } from '../../model/networks/ip-address.ts';
+import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import { clusterAttachments } from '../../model/networks/network-attachment.ts';
 import type { View } from '../../model/view.ts';
 

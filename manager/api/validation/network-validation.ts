@@ -8,7 +8,7 @@ import {
   overlaps,
   parseAddress,
   parseSubnet,
-} from '../../model/networks/ip-address.ts';
+} from '../../../proto/syntax/ip-address.ts';
 import { checkName, invalid } from './spec-validation.ts';
 
 const mtuOption = 'com.docker.network.driver.mtu';

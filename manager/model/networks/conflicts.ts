@@ -1,8 +1,8 @@
 /** Describes conflicts of published ports and of subnets. Pure. */
 import type { NetworkId, ServiceId } from '../../../proto/objects/ids.ts';
 import type { NetworkSpec, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { formatSubnet, overlaps, subnetsOf } from '../../../proto/syntax/ip-address.ts';
 import type { View } from '../view.ts';
-import { formatSubnet, overlaps, subnetsOf } from './ip-address.ts';
 import { isIngressPort, portKey } from './published-ports.ts';
 
 /**

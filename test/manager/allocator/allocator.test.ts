@@ -3,11 +3,11 @@ import fc from 'fast-check';
 import { allocate, networkReconciler } from '../../../manager/allocator/allocator.ts';
 import type { Change } from '../../../manager/model/change.ts';
 import { describeSubnetConflict } from '../../../manager/model/networks/conflicts.ts';
-import { overlaps, parseSubnet, subnetsOf } from '../../../manager/model/networks/ip-address.ts';
 import { addressCooldownMs } from '../../../manager/model/view.ts';
 import type { NetworkId } from '../../../proto/objects/ids.ts';
 import type { IPAMConfig, Network, PortConfig, Task } from '../../../proto/objects/objects.ts';
 import type { TaskState } from '../../../proto/objects/task-state.ts';
+import { overlaps, parseSubnet, subnetsOf } from '../../../proto/syntax/ip-address.ts';
 import {
   makeCluster,
   makeNetwork,

@@ -3,10 +3,10 @@ import fc from 'fast-check';
 import { allocate, networkReconciler } from '../../../manager/allocator/allocator.ts';
 import { vxlanIdsOf } from '../../../manager/allocator/ipam.ts';
 import type { Change } from '../../../manager/model/change.ts';
-import { contains, hostOf, parseAddress, parseSubnet } from '../../../manager/model/networks/ip-address.ts';
 import { addressCooldownMs } from '../../../manager/model/view.ts';
 import type { NetworkId, NodeId, ServiceId } from '../../../proto/objects/ids.ts';
 import type { Network, NetworkSpec, PortConfig, Service, Task } from '../../../proto/objects/objects.ts';
+import { contains, hostOf, parseAddress, parseSubnet } from '../../../proto/syntax/ip-address.ts';
 import { makeCluster, makeNetwork, makeSpec, makeTask } from '../orchestrator/world/objects.ts';
 import { noIds, now, type SpecOver, servedService, World } from '../scheduler/world.ts';
 

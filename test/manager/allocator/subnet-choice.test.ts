@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { allocateSubnets } from '../../../manager/allocator/ipam.ts';
-import { subnetsOf } from '../../../manager/model/networks/ip-address.ts';
 import type { Cluster } from '../../../proto/objects/objects.ts';
+import { subnetsOf } from '../../../proto/syntax/ip-address.ts';
 import { makeCluster, makeNetwork } from '../orchestrator/world/objects.ts';
 
 const parsed = (subnets: readonly string[]) => subnetsOf(subnets.map((Subnet) => ({ Subnet })));

@@ -1,11 +1,6 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import {
-  formatAddress,
-  formatSubnet,
-  parseAddress,
-  parseSubnet,
-} from '../../../../manager/model/networks/ip-address.ts';
+import { formatAddress, formatSubnet, parseAddress, parseSubnet } from '../../../proto/syntax/ip-address.ts';
 
 describe('store: IP addresses', () => {
   for (const [text, expected] of [

@@ -1,6 +1,6 @@
 /**
- * IPv4 and IPv6 addresses and subnets as numbers: parsing, formatting, comparison. Used by the allocator and by the
- * validation of networks.
+ * IPv4 and IPv6 addresses and subnets as numbers: parsing, formatting, comparison. Used by the allocator, by the
+ * validation of networks, and by agents, which compare subnets with their hosts' networks.
  */
 export type Family = 4 | 6;
 
