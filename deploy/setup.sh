@@ -79,6 +79,8 @@ need_modules() {
 
 need_node
 client_packages="/usr/lib/python3/dist-packages/docker/__init__.py:python3-docker"
+# nft with all libraries that it loads
+nft_packages="nftables libnftables1 libnftnl11 libmnl0 libxtables12 libjansson4 libgmp10 libedit2 libtinfo6 libbsd0 libmd0 libc6"
 engine_packages="dockerd:docker.io docker:docker.io containerd:containerd runc:runc nft:nftables iptables:iptables ip:iproute2 conntrack:conntrack busybox:busybox-static curl:curl"
 # shellcheck disable=SC2086
 case $purpose in
@@ -87,6 +89,9 @@ case $purpose in
   test)
     install_packages lenient $engine_packages chromium:chromium faketime:faketime losetup:mount mkfs.ext4:e2fsprogs wg:wireguard-tools wireguard-go:wireguard-go tcpdump:tcpdump debootstrap:debootstrap promtool:prometheus zsh:zsh fish:fish $client_packages
     deploy/newer-engine.sh || say "The tests that need it report what they skip."
+    for suite in trixie forky; do
+      deploy/debian-packages.sh "deploy/engine/nft-$suite" "$suite" $nft_packages || say "The tests that need it report what they skip."
+    done
     ;;
   *) say "usage: deploy/setup.sh build|test|use|demo"; exit 2 ;;
 esac

@@ -105,6 +105,12 @@ export interface DesiredDataPlane {
 
 const defaultDataPathPort = 4789;
 
+/**
+ * The port of the node's DNS server. A rule sends queries for port 53 there, so that port 53 of the host stays free. It is
+ * above the ranges of ephemeral and of automatically published ports.
+ */
+export const dnsServerPort = 61053;
+
 export const emptyDataPlane: DesiredDataPlane = {
   revision: '',
   dataPathPort: defaultDataPathPort,
@@ -218,6 +224,11 @@ function endpointOf(wire: OverlayEndpoint): Endpoint {
 
 export function isIpv6(address: string): boolean {
   return address.includes(':');
+}
+
+/** The address of the node's DNS server on a network: the node's own IPv4 address there. */
+export function nameserversOf(network: Pick<DesiredNetwork, 'gateways'>): string[] {
+  return network.gateways.filter((one) => !isIpv6(one)).map((one) => one.replace(/\/\d+$/, ''));
 }
 
 /** A network's bridge on this host. An interface's name has at most 15 characters. */

@@ -4,7 +4,7 @@
  */
 import { assertNever } from '../../proto/runtime/errors.ts';
 import { bridgeName, type DesiredDataPlane, isIpv6 } from './desired-state.ts';
-import { firewallCommands } from './nftables/iptables-forward.ts';
+import { firewallCommands } from './nftables/iptables-rules.ts';
 import type { Ruleset } from './nftables/nft-objects.ts';
 import { rulesetCommands } from './nftables/nft-syntax.ts';
 import { type RulesetOptions, rulesetOf } from './nftables/ruleset.ts';
@@ -206,11 +206,10 @@ export function planWithoutRules(
     [...prior, ...wanted].filter(([path, value]) => (actual.settings.get(path) ?? value) !== value),
   );
   if (settings.size > 0) operations.push({ kind: 'settings', settings });
-  const bridges = desired.networks.map(bridgeName).sort();
   for (const family of ['ipv4', 'ipv6'] as const) {
     const listing = actual.firewalls[family];
     if (listing === undefined) continue;
-    const commands = firewallCommands(listing, bridges);
+    const commands = firewallCommands(listing, desired, family);
     if (commands.length > 0) operations.push({ kind: 'firewall', family, commands });
   }
   return operations;

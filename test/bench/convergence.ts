@@ -143,8 +143,8 @@ async function publish(host: LabHost, port: number): Promise<{ beganAt: number; 
   return { beganAt, answeredAt: performance.now() };
 }
 
-const added = (port: number) => new RegExp(`^add element inet shoal ports \\{.* ${port}\\b`);
-const deleted = (port: number) => new RegExp(`^delete element inet shoal ports \\{.* ${port}\\b`);
+const added = (port: number) => new RegExp(`^add element inet shoal shoal_ports \\{.* ${port}\\b`);
+const deleted = (port: number) => new RegExp(`^delete element inet shoal shoal_ports \\{.* ${port}\\b`);
 
 /** Changes the port until every monitor reports it, because monitors don't say when they have started. */
 async function warmUp(lab: Lab, monitors: readonly RuleMonitor[]): Promise<void> {

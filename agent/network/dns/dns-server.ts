@@ -11,10 +11,10 @@ import packet from 'dns-packet';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
-import { type DesiredDataPlane, emptyDataPlane, isIpv6 } from '../desired-state.ts';
+import { type DesiredDataPlane, dnsServerPort, emptyDataPlane, isIpv6 } from '../desired-state.ts';
 import { type Answer, DnsZone, type NameRecord, type QuestionType } from './dns-zone.ts';
 
-export const dnsPort = 53;
+const dnsPort = 53;
 /** Short, because the addresses of a name change with each task. */
 const ttlSeconds = 5;
 const upstreamTimeoutMs = 2_000;
@@ -109,7 +109,9 @@ export class DnsServer implements DnsResponder {
       try {
         this.#listeners.set(address, await this.#listen(address, id, isInternal));
       } catch (error) {
-        problems.push(`DNS queries can't be answered on ${address} port ${dnsPort}: ${messageOf(error)}`);
+        problems.push(
+          `DNS queries can't be answered on ${address} port ${dnsServerPort}: ${messageOf(error)}`,
+        );
       }
     }
     return problems;
@@ -132,7 +134,7 @@ export class DnsServer implements DnsResponder {
   }
 
   async #listen(address: string, networkId: string, isInternal: boolean): Promise<Listener> {
-    const port = this.#options.port ?? dnsPort;
+    const port = this.#options.port ?? dnsServerPort;
     const udp = createSocket(isIpv6(address) ? 'udp6' : 'udp4');
     const tcp = createServer({ allowHalfOpen: true });
     try {

@@ -2,7 +2,7 @@
  * The agent's side of the DNS process (dns-process.ts). In: states of the data plane. Out: a DNS process that
  * has the newest state. It keeps using a process that a previous agent started. One of another version is
  * replaced: the new one is ready to listen before the old one exits, so that DNS queries fail only for a
- * moment. One that has ended is started again.
+ * moment. That of 0.2.0 listens on another port, and exits once the rules lead to the new one. One that has ended is started again.
  */
 import { spawn } from 'node:child_process';
 import { mkdir, readdir, rm } from 'node:fs/promises';
@@ -48,6 +48,8 @@ type Request<Kind = SupervisorMessage> = Kind extends { readonly id: number } ? 
 export class DnsSupervisor implements DnsResponder {
   readonly #options: DnsSupervisorOptions;
   #link: Link | undefined;
+  /** Processes of other versions that still answer queries. */
+  #predecessors: readonly Link[] = [];
   #opening: Promise<Link> | undefined;
   #desired: DesiredDataPlane = emptyDataPlane;
   /** Undefined until this process knows them; until then the DNS process keeps those that it has. */
@@ -75,24 +77,43 @@ export class DnsSupervisor implements DnsResponder {
         await this.end();
         return [];
       }
+      // The rules have been programmed since the first call, so queries reach the new process.
+      await this.#endPredecessors();
       this.#opening ??= this.#open().finally(() => {
         this.#opening = undefined;
       });
       const link = await this.#opening;
-      const problems = await within(this.#options.clock, listenTimeoutMs, link.ask({ kind: 'listen' }));
-      return problems ?? ['DNS queries may not be answered: the DNS process is busy'];
+      const problems = await this.#listen(link);
+      if (problems.length === 0 || this.#predecessors.length === 0) return problems;
+      // A predecessor listens on the same port.
+      await this.#endPredecessors();
+      return await this.#listen(link);
     } catch (error) {
       return [`DNS queries are not answered: ${messageOf(error)}`];
     }
   }
 
+  async #listen(link: Link): Promise<readonly string[]> {
+    const problems = await within(this.#options.clock, listenTimeoutMs, link.ask({ kind: 'listen' }));
+    return problems ?? ['DNS queries may not be answered: the DNS process is busy'];
+  }
+
+  async #endPredecessors(): Promise<void> {
+    const predecessors = this.#predecessors;
+    this.#predecessors = [];
+    for (const one of predecessors) await one.end();
+  }
+
   stop(): void {
     this.#isStopped = true;
+    for (const one of this.#predecessors) one.close();
+    this.#predecessors = [];
     this.#link?.close();
     this.#link = undefined;
   }
 
   async end(): Promise<void> {
+    await this.#endPredecessors();
     const link = this.#link;
     this.#link = undefined;
     for (const one of link === undefined ? await this.#runningProcesses() : [link]) await one.end();
@@ -124,7 +145,7 @@ export class DnsSupervisor implements DnsResponder {
     this.#link = link;
     this.#sendUpstreams();
     await this.#sendState(undefined);
-    for (const other of running) if (other !== link) await other.end();
+    this.#predecessors = running.filter((other) => other !== link);
     void link.closed.then(() => {
       if (this.#link !== link || this.#isStopped) return;
       this.#link = undefined;

@@ -5,7 +5,7 @@
  */
 import { spawn } from 'node:child_process';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import { NftSession } from './nft-session.ts';
+import { NftSession, withFailedCommand } from './nft-session.ts';
 import { ShellPool } from './shell-pool.ts';
 
 export type Tool =
@@ -117,7 +117,7 @@ export class Kernel {
       throw toolError('nft', messageOf(error));
     });
     if (errors === undefined) await this.#run('nft', ['-f', '-'], `${commands.join('\n')}\n`);
-    if (errors) throw toolError('nft', errors);
+    if (errors) throw toolError('nft', withFailedCommand(errors, commands));
   }
 
   /** Runs them in order; a failure does not stop the others and is thrown at the end. */

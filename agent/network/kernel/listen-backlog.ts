@@ -20,10 +20,10 @@ const silentSeconds = 5;
  */
 const dropRules = `
 table inet shoal {
-  set silent { type inet_proto; timeout ${silentSeconds}s; elements = { tcp } }
-  chain door {
+  set shoal_silent { type inet_proto; timeout ${silentSeconds}s; elements = { tcp } }
+  chain shoal_stopping {
     type filter hook input priority -300; policy accept;
-    iifname != "lo" tcp flags & (syn | ack) == syn meta l4proto @silent drop
+    iifname != "lo" tcp flags & (syn | ack) == syn meta l4proto @shoal_silent drop
   }
 }`;
 

@@ -17,8 +17,9 @@ const longestLine = 64_000;
  * does not support: the error message that quotes it marks the end of the response.
  */
 const mark = `end${randomBytes(12).toString('hex')}`;
-const ownError = new RegExp(`(?:^|\\n)Error: [^\\n]*\\n${mark}\\n`);
+const ownError = new RegExp(`(?:^|\\n)Error: [^\\n]*\\n(?:expected [^\\n]*\\n)?${mark}\\n`);
 const pointers = /^[\s^~]*(?:\n|$)/;
+const separator = '; ';
 
 export class NftSession {
   readonly #shells: ShellPool;
@@ -40,7 +41,7 @@ export class NftSession {
    * answered: then it is not known whether the commands were applied.
    */
   run(commands: readonly string[]): Promise<string | undefined> {
-    const line = commands.join('; ');
+    const line = commands.join(separator);
     const isSuitable = line.length <= longestLine && !line.includes('\n');
     const turn = this.#last.then(async () => {
       const program = await this.#running();
@@ -74,6 +75,21 @@ export class NftSession {
     const { errors } = await this.#shells.run(this.#command, `${mark}\n`);
     return ownError.test(errors);
   }
+}
+
+/**
+ * The first error of a session's response to `commands`, with the command that caused it. nft itself quotes the whole
+ * transaction and marks the place in the line below.
+ */
+export function withFailedCommand(errors: string, commands: readonly string[]): string {
+  const [reason = '', ...rest] = errors.split('\n');
+  const column = rest.find((line) => /^[ ~]*\^/.test(line))?.indexOf('^') ?? -1;
+  let end = 0;
+  const failed = commands.find((command) => {
+    end += command.length + separator.length;
+    return column < end;
+  });
+  return column < 0 || failed === undefined ? reason : `${reason}, in: ${failed}`;
 }
 
 /** nft's error message for `line`; '' when there is none. */

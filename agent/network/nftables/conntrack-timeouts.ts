@@ -47,9 +47,9 @@ export function timeoutsOf(hostTimeouts: TcpTimeouts | undefined): Timeouts {
   return {
     collections: [
       [name, timeoutObject(`protocol tcp; policy = { ${policy} }`)],
-      ['vxlan', timeoutObject('protocol udp; policy = { unreplied : 1, replied : 1 }')],
+      ['shoal_vxlan', timeoutObject('protocol udp; policy = { unreplied : 1, replied : 1 }')],
     ],
     tcp: [`ct timeout set "${name}"`],
-    vxlan: ['ct timeout set "vxlan"'],
+    vxlan: ['ct timeout set "shoal_vxlan"'],
   };
 }

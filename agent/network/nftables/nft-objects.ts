@@ -26,3 +26,11 @@ export type Ruleset = ReadonlyMap<string, Table>;
 export const inetTable = 'inet shoal';
 
 export const bridgeTable = 'bridge shoal';
+
+/**
+ * Whether `name` has a prefix of ours. Every object and chain needs one, because nft rejects a name that is one of its
+ * keywords, and each release has more keywords.
+ */
+export function hasPrefix(name: string): boolean {
+  return /^(?:shoal|vip[46]|port|tcp)_/.test(name);
+}

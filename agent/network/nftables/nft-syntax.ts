@@ -6,6 +6,7 @@
 import {
   bridgeTable,
   type Chain,
+  hasPrefix,
   inetTable,
   type NftObject,
   type Ruleset,
@@ -85,7 +86,12 @@ function parseTable(lines: readonly string[]): Table {
 
 function parseChain(lines: readonly string[]): Chain {
   const isHook = lines[0]?.startsWith('type ') === true;
-  return { hook: isHook ? lines[0]! : '', rules: isHook ? lines.slice(1) : lines };
+  return { hook: isHook ? lines[0]! : '', rules: (isHook ? lines.slice(1) : lines).map(asWritten) };
+}
+
+/** Newer releases of nft list the target address of a neighbour solicitation by a name that older ones don't accept. */
+function asWritten(line: string): string {
+  return line.replace('icmpv6 taddr', '@th,64,128');
 }
 
 /** How nft before 1.0.3 lists the type of a set that was created with `typeof` and part of a packet. */
@@ -105,7 +111,8 @@ function parseCollection(kind: 'map' | 'set', lines: readonly string[]): NftObje
 
 /**
  * The commands for `nft -f` that make `actual` equal to `desired`; none when it is. Only differences are
- * changed, except that a table is created again when a chain's hook or a set's type differs.
+ * changed, except that a table is created again when a chain's hook or a set's type differs, and when it has
+ * names without a prefix, which nft may be unable to delete one by one.
  */
 export function rulesetCommands(actual: Ruleset, desired: Ruleset): string[] {
   const commands: string[] = [];
@@ -134,7 +141,7 @@ function canUpdate(before: Table, after: Table): boolean {
     const one = before.chains.get(name);
     return one === undefined || one.hook === hook;
   });
-  return sameTypes && sameHooks;
+  return sameTypes && sameHooks && [...before.collections.keys(), ...before.chains.keys()].every(hasPrefix);
 }
 
 /** Objects are added before the rules that refer to them, and removed after them. */

@@ -6,8 +6,7 @@
  * are known only the differences are worked out, otherwise they are read from the kernel.
  */
 import type { Clock } from '../../../proto/runtime/runtime.ts';
-import type { DesiredDataPlane, PublishedPort } from '../desired-state.ts';
-import { dnsPort } from '../dns/dns-server.ts';
+import { type DesiredDataPlane, dnsServerPort, type PublishedPort } from '../desired-state.ts';
 import type { Kernel } from '../kernel/kernel.ts';
 import { PortReservations, portKey } from '../proxy/port-reservations.ts';
 import { bothFamilies, isProxied, type ListeningPort, proxiedPortsOfMesh } from '../proxy/proxied-ports.ts';
@@ -148,7 +147,7 @@ export class RuleSync {
    */
   async #takePorts(desired: DesiredDataPlane): Promise<Map<string, string>> {
     const isDnsPort = ({ publishedPort }: Pick<PublishedPort, 'publishedPort'>) =>
-      publishedPort === dnsPort && desired.networks.some(({ isIngress }) => !isIngress);
+      publishedPort === dnsServerPort;
     const dnsPorts = desired.services.flatMap(({ ports }) => ports.filter(isDnsPort));
     const forRules = desired.services.flatMap((service) =>
       service.ports.filter((port) => !isProxied(service, port) && !isDnsPort(port)),
@@ -190,10 +189,6 @@ export class RuleSync {
   }
 }
 
-/**
- * Why port 53 can't be published: containers send DNS queries to the node's own address, and a rule would
- * send them to the service.
- */
 function dnsPortMessage({ publishedPort, protocol }: PublishedPort): string {
   return `port ${publishedPort}/${protocol} is used by the DNS server of this node: publish another port`;
 }

@@ -15,7 +15,9 @@ import {
   type DesiredDataPlane,
   type DesiredNetwork,
   type DesiredService,
+  dnsServerPort,
   isIpv6,
+  nameserversOf,
   type PublishedPort,
   vxlanName,
 } from '../desired-state.ts';
@@ -44,17 +46,17 @@ export interface RulesetOptions {
 /** Names of the counters: connections that rules sent on, and packets that they dropped or rejected. */
 export const counters = {
   /** All new connections to a virtual address or a published port. */
-  sentOn: 'sent_on',
+  sentOn: 'shoal_sent_on',
   /** Those of them to a virtual address. */
-  sentOnVirtual: 'sent_on_virtual',
+  sentOnVirtual: 'shoal_sent_on_virtual',
   /** Vxlan packets from hosts that are no peers. */
-  strangers: 'strangers',
+  strangers: 'shoal_strangers',
   /** Packets of encrypted networks outside of a tunnel. */
-  unencrypted: 'unencrypted',
+  unencrypted: 'shoal_unencrypted',
   /** Packets from one network into another, or out of an internal one. */
-  isolated: 'isolated',
+  isolated: 'shoal_isolated',
   /** Packets to a virtual address or published port without a task, or whose network the client is not on. */
-  refused: 'refused',
+  refused: 'shoal_refused',
 } as const;
 
 function counted(name: (typeof counters)[keyof typeof counters]): string {
@@ -76,12 +78,12 @@ export const portProbeBytes = 12;
 export const isPortProbe = `udp length ${8 + portProbeBytes}`;
 const isLocalAddress = 'fib daddr type 2';
 /** Only new connections: replies to requests that the host itself sent from such a port must pass. */
-const toPublished = `ct state 0x8 ${isLocalAddress} meta l4proto . th dport @published`;
+const toPublished = `ct state 0x8 ${isLocalAddress} meta l4proto . th dport @shoal_published`;
 /**
  * Packets within a bridge: without a new source address the reply would bypass the rules, and the client
  * would get it from an address that it did not contact.
  */
-const translatesAll = `iifname . oifname @same ${isRewritten} masquerade`;
+const translatesAll = `iifname . oifname @shoal_same ${isRewritten} masquerade`;
 /**
  * Packets from ::1 can't leave the host, even with a rewritten source address. Connections to ::1 are
  * therefore not sent on: they are refused at once instead of timing out.
@@ -94,7 +96,11 @@ const notFromItself = 'ip6 daddr ::1 return';
  * second. When the packet reaches the second chain, the new rules are in force.
  */
 const secondPriority = -105;
-const verdictOfPort = 'meta l4proto . th dport vmap @ports';
+const verdictOfPort = 'meta l4proto . th dport vmap @shoal_ports';
+/** Before the published ports, because a service may publish port 53. */
+const toDnsServer = ['udp', 'tcp'].map(
+  (protocol) => `iifname . ip daddr @shoal_dns ${protocol} dport 53 redirect to :${dnsServerPort}`,
+);
 
 interface Draft {
   /**
@@ -114,9 +120,9 @@ interface Draft {
   readonly chains: Map<string, Chain>;
 }
 
-/** Whether the base chains look up incoming connections in a map of verdicts: `vips4`, `vips6` or `ports`. */
+/** Whether the base chains look up incoming connections in a map of verdicts: `shoal_vips4`, `shoal_vips6` or `shoal_ports`. */
 export function isLookedUp(table: Table | undefined, map: string): boolean {
-  const chains = ['pre', 'pre_again'].map((name) => table?.chains.get(name));
+  const chains = ['shoal_pre', 'shoal_pre_again'].map((name) => table?.chains.get(name));
   return chains.some((chain) => chain?.rules.some((rule) => rule.endsWith(`vmap @${map}`)) === true);
 }
 
@@ -263,21 +269,27 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ),
   );
   const ownPairs = new Map(bridges.map((bridge) => [`${bridge} . ${bridge}`, '']));
+  const nameservers = new Map(
+    desired.networks.flatMap((network) =>
+      nameserversOf(network).map((address) => [`"${bridgeName(network)}" . ${address}`, ''] as const),
+    ),
+  );
   const collections = new Map<string, NftObject>([
-    ['vips4', { kind: 'map', type: 'type ifname . ipv4_addr : verdict', elements: draft.vips[0] }],
-    ['vips6', { kind: 'map', type: 'type ifname . ipv6_addr : verdict', elements: draft.vips[1] }],
-    ['all4', { kind: 'set', type: 'type ipv4_addr', elements: draft.allVips[0] }],
-    ['all6', { kind: 'set', type: 'type ipv6_addr', elements: draft.allVips[1] }],
-    ['ports', { kind: 'map', type: 'type inet_proto . inet_service : verdict', elements: draft.ports }],
-    ['published', { kind: 'set', type: 'type inet_proto . inet_service', elements: draft.published }],
-    ['self4', { kind: 'set', type: 'type ipv4_addr . ipv4_addr', elements: draft.self[0] }],
-    ['self6', { kind: 'set', type: 'type ipv6_addr . ipv6_addr', elements: draft.self[1] }],
-    ['locals4', { kind: 'set', type: 'type ipv4_addr', elements: draft.locals[0] }],
-    ['locals6', { kind: 'set', type: 'type ipv6_addr', elements: draft.locals[1] }],
-    ['peers4', { kind: 'set', type: 'type ipv4_addr', elements: peersOf(0) }],
-    ['peers6', { kind: 'set', type: 'type ipv6_addr', elements: peersOf(1) }],
-    ['secret', { kind: 'set', type: `typeof ${vxlanIdField}`, elements: encryptedIds }],
-    ['same', { kind: 'set', type: 'type ifname . ifname', elements: ownPairs }],
+    ['shoal_vips4', { kind: 'map', type: 'type ifname . ipv4_addr : verdict', elements: draft.vips[0] }],
+    ['shoal_vips6', { kind: 'map', type: 'type ifname . ipv6_addr : verdict', elements: draft.vips[1] }],
+    ['shoal_all4', { kind: 'set', type: 'type ipv4_addr', elements: draft.allVips[0] }],
+    ['shoal_all6', { kind: 'set', type: 'type ipv6_addr', elements: draft.allVips[1] }],
+    ['shoal_ports', { kind: 'map', type: 'type inet_proto . inet_service : verdict', elements: draft.ports }],
+    ['shoal_published', { kind: 'set', type: 'type inet_proto . inet_service', elements: draft.published }],
+    ['shoal_self4', { kind: 'set', type: 'type ipv4_addr . ipv4_addr', elements: draft.self[0] }],
+    ['shoal_self6', { kind: 'set', type: 'type ipv6_addr . ipv6_addr', elements: draft.self[1] }],
+    ['shoal_locals4', { kind: 'set', type: 'type ipv4_addr', elements: draft.locals[0] }],
+    ['shoal_locals6', { kind: 'set', type: 'type ipv6_addr', elements: draft.locals[1] }],
+    ['shoal_peers4', { kind: 'set', type: 'type ipv4_addr', elements: peersOf(0) }],
+    ['shoal_peers6', { kind: 'set', type: 'type ipv6_addr', elements: peersOf(1) }],
+    ['shoal_secret', { kind: 'set', type: `typeof ${vxlanIdField}`, elements: encryptedIds }],
+    ['shoal_same', { kind: 'set', type: 'type ifname . ifname', elements: ownPairs }],
+    ['shoal_dns', { kind: 'set', type: 'type ifname . ipv4_addr', elements: nameservers }],
     ...Object.values(counters).map(
       (name) => [name, { kind: 'counter', type: '', elements: new Map() }] as const,
     ),
@@ -291,21 +303,26 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ...sourceRules(ingress && bridgeName(ingress)),
   ];
   const published = `${isLocalAddress} ${verdictOfPort}`;
-  const destinations = ['iifname . ip daddr vmap @vips4', 'iifname . ip6 daddr vmap @vips6', published];
+  const destinations = [
+    ...toDnsServer,
+    'iifname . ip daddr vmap @shoal_vips4',
+    'iifname . ip6 daddr vmap @shoal_vips6',
+    published,
+  ];
   const chains = new Map<string, Chain>([
     // Before connection tracking: a packet from an unknown host must not create a conntrack entry.
-    ['guard', { hook: hook('filter', 'prerouting', -300), rules: guardRules(desired.dataPathPort) }],
+    ['shoal_guard', { hook: hook('filter', 'prerouting', -300), rules: guardRules(desired.dataPathPort) }],
     [
-      'leave',
+      'shoal_leave',
       { hook: hook('filter', 'output', -300), rules: [dropUnencrypted('oifname', desired.dataPathPort)] },
     ],
-    ['pre', { hook: hook('nat', 'prerouting', -110), rules: destinations }],
-    ['pre_again', { hook: hook('nat', 'prerouting', secondPriority), rules: destinations }],
-    ['out', { hook: hook('nat', 'output', -110), rules: [...tunnelled, notFromItself, published] }],
-    ['out_again', { hook: hook('nat', 'output', secondPriority), rules: [notFromItself, published] }],
-    ['post', { hook: hook('nat', 'postrouting', 90), rules: post }],
-    ['in', { hook: hook('filter', 'input', -10), rules: [...tunnelled, ...refusalRules()] }],
-    ['through', { hook: hook('filter', 'forward', -10), rules: isolationRules(desired.networks) }],
+    ['shoal_pre', { hook: hook('nat', 'prerouting', -110), rules: destinations }],
+    ['shoal_pre_again', { hook: hook('nat', 'prerouting', secondPriority), rules: destinations }],
+    ['shoal_out', { hook: hook('nat', 'output', -110), rules: [...tunnelled, notFromItself, published] }],
+    ['shoal_out_again', { hook: hook('nat', 'output', secondPriority), rules: [notFromItself, published] }],
+    ['shoal_post', { hook: hook('nat', 'postrouting', 90), rules: post }],
+    ['shoal_in', { hook: hook('filter', 'input', -10), rules: [...tunnelled, ...refusalRules()] }],
+    ['shoal_through', { hook: hook('filter', 'forward', -10), rules: isolationRules(desired.networks) }],
     ...draft.chains,
   ]);
   return { collections, chains };
@@ -322,22 +339,22 @@ function guardRules(port: number): string[] {
     `iifname "${tunnelPattern}" accept`,
     // Nodes test the port before they share a network.
     `udp dport ${port} ${isPortProbe} accept`,
-    `udp dport ${port} ip saddr != @peers4 ${counted(counters.strangers)} drop`,
-    `udp dport ${port} ip6 saddr != @peers6 ${counted(counters.strangers)} drop`,
+    `udp dport ${port} ip saddr != @shoal_peers4 ${counted(counters.strangers)} drop`,
+    `udp dport ${port} ip6 saddr != @shoal_peers6 ${counted(counters.strangers)} drop`,
   ];
 }
 
 /** Drops packets of encrypted networks outside of a tunnel. There should be none. */
 function dropUnencrypted(side: 'iifname' | 'oifname', port: number): string {
-  return `${side} != "${tunnelPattern}" udp dport ${port} ${vxlanIdField} @secret ${counted(counters.unencrypted)} drop`;
+  return `${side} != "${tunnelPattern}" udp dport ${port} ${vxlanIdField} @shoal_secret ${counted(counters.unencrypted)} drop`;
 }
 
 /** Each connection that was sent on passes these rules once. */
 function countingRules(): string[] {
   return [
     `${isSentOn} ${counted(counters.sentOn)}`,
-    `${isSentOn} ct original ip daddr @all4 ${counted(counters.sentOnVirtual)}`,
-    `${isSentOn} ct original ip6 daddr @all6 ${counted(counters.sentOnVirtual)}`,
+    `${isSentOn} ct original ip daddr @shoal_all4 ${counted(counters.sentOnVirtual)}`,
+    `${isSentOn} ct original ip6 daddr @shoal_all6 ${counted(counters.sentOnVirtual)}`,
   ];
 }
 
@@ -347,15 +364,15 @@ function countingRules(): string[] {
  */
 function sourceRules(ingressBridge: string | undefined): string[] {
   const rules = [
-    `${isRewritten} ip saddr . ip daddr @self4 masquerade`,
-    `${isRewritten} ip6 saddr . ip6 daddr @self6 masquerade`,
+    `${isRewritten} ip saddr . ip daddr @shoal_self4 masquerade`,
+    `${isRewritten} ip6 saddr . ip6 daddr @shoal_self6 masquerade`,
   ];
   if (ingressBridge === undefined) return rules;
   const fromOutside = `oifname "${ingressBridge}" ${isRewritten} iifname != "${ingressBridge}"`;
   return [
     ...rules,
-    `${fromOutside} ip daddr != @locals4 masquerade`,
-    `${fromOutside} ip6 daddr != @locals6 masquerade`,
+    `${fromOutside} ip daddr != @shoal_locals4 masquerade`,
+    `${fromOutside} ip6 daddr != @shoal_locals6 masquerade`,
     `oifname "${ingressBridge}" ${isRewritten} ip saddr 127.0.0.0/8 masquerade`,
   ];
 }
@@ -368,7 +385,7 @@ function sourceRules(ingressBridge: string | undefined): string[] {
 function isolationRules(networks: readonly DesiredNetwork[]): string[] {
   const internal = networks.filter(({ isInternal }) => isInternal).map(bridgeName);
   return [
-    'iifname . oifname @same accept',
+    'iifname . oifname @shoal_same accept',
     ...internal.map((bridge) => `iifname "${bridge}" ${counted(counters.isolated)} drop`),
     `${isOfConnection} accept`,
     `${isRewritten} accept`,
@@ -389,10 +406,10 @@ function refusalRules(): string[] {
   const refused = counted(counters.refused);
   return [
     `${solicitation} accept`,
-    `ip daddr @all4 meta l4proto 6 ${refused} reject with tcp reset`,
-    `ip daddr @all4 ${refused} reject with icmp 3`,
-    `ip6 daddr @all6 meta l4proto 6 ${refused} reject with tcp reset`,
-    `ip6 daddr @all6 ${refused} reject with icmpv6 4`,
+    `ip daddr @shoal_all4 meta l4proto 6 ${refused} reject with tcp reset`,
+    `ip daddr @shoal_all4 ${refused} reject with icmp 3`,
+    `ip6 daddr @shoal_all6 meta l4proto 6 ${refused} reject with tcp reset`,
+    `ip6 daddr @shoal_all6 ${refused} reject with icmpv6 4`,
     `${toPublished} meta l4proto 6 ${refused} reject with tcp reset`,
     `${toPublished} ${refused} reject`,
   ];
@@ -401,17 +418,17 @@ function refusalRules(): string[] {
 function bridgeRules(draft: Draft): Table {
   const all = (family: 0 | 1) => [...draft.allVips[family].keys()];
   const rules = ['iifname', 'oifname'].flatMap((side) => [
-    `${side} "${vxlanPattern}" arp daddr ip @vips4 drop`,
-    `${side} "${vxlanPattern}" ${solicitation} @th,64,128 @vips6 drop`,
+    `${side} "${vxlanPattern}" arp daddr ip @shoal_vips4 drop`,
+    `${side} "${vxlanPattern}" ${solicitation} @th,64,128 @shoal_vips6 drop`,
   ]);
   return {
     collections: new Map<string, NftObject>([
       [
-        'vips4',
+        'shoal_vips4',
         { kind: 'set', type: 'type ipv4_addr', elements: new Map(all(0).map((address) => [address, ''])) },
       ],
       [
-        'vips6',
+        'shoal_vips6',
         {
           kind: 'set',
           type: 'typeof @th,64,128',
@@ -419,7 +436,7 @@ function bridgeRules(draft: Draft): Table {
         },
       ],
     ]),
-    chains: new Map([['forward', { hook: hook('filter', 'forward', -200), rules }]]),
+    chains: new Map([['shoal_forward', { hook: hook('filter', 'forward', -200), rules }]]),
   };
 }
 

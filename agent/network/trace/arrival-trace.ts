@@ -51,7 +51,9 @@ function arrivalStep({ fromNodeId, networkId }: Arrival, context: TraceContext):
   const peer = network.peers.find(({ nodeId }) => nodeId === fromNodeId);
   const underlay = peer?.underlay ?? '';
   const host = `${peer?.hostname} (${underlay})`;
-  const peers = actual.ruleset.get(inetTable)?.collections.get(isIpv6(underlay) ? 'peers6' : 'peers4');
+  const peers = actual.ruleset
+    .get(inetTable)
+    ?.collections.get(isIpv6(underlay) ? 'shoal_peers6' : 'shoal_peers4');
   const isEncrypted = network.isEncrypted;
   const isKnown = isEncrypted
     ? decodePublicKeys(peer?.wireguardPublicKey ?? '').some(({ key }) =>

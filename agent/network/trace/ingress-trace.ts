@@ -92,7 +92,9 @@ function keyOf({ port, protocol }: Pick<PublishedConnection, 'port' | 'protocol'
 
 function hasRule(connection: PublishedConnection, { actual }: TraceContext): boolean {
   const collections = actual.ruleset.get(inetTable)?.collections;
-  return ['ports', 'published'].some((name) => collections?.get(name)?.elements.has(keyOf(connection)));
+  return ['shoal_ports', 'shoal_published'].some((name) =>
+    collections?.get(name)?.elements.has(keyOf(connection)),
+  );
 }
 
 /** Where the agent's proxy sends it. */
@@ -154,14 +156,16 @@ function ruleDestinations(
 ): { steps: Step[]; destinations: string[] } {
   const broken = (text: string) => ({ steps: [brokenStep(text)], destinations: [] });
   const table = actual.ruleset.get(inetTable);
-  if (!isLookedUp(table, 'ports')) {
-    return broken('the rules for published ports are missing in the kernel (chain pre of table inet shoal)');
+  if (!isLookedUp(table, 'shoal_ports')) {
+    return broken(
+      'the rules for published ports are missing in the kernel (chain shoal_pre of table inet shoal)',
+    );
   }
   if (wantsIpv6 && !network.subnets.some(isIpv6)) {
     return broken(`network ${network.name} has no IPv6: published ports answer over IPv4 alone`);
   }
   const key = keyOf({ port, protocol });
-  const chain = /^goto (\S+)$/.exec(table?.collections.get('ports')?.elements.get(key) ?? '')?.[1];
+  const chain = /^goto (\S+)$/.exec(table?.collections.get('shoal_ports')?.elements.get(key) ?? '')?.[1];
   if (chain === undefined) {
     const isServed = service.endpoints.some(
       ({ addresses, isDraining, nodeId }) =>
@@ -169,7 +173,7 @@ function ruleDestinations(
         addresses[network.id] !== undefined &&
         (nodeId === options.nodeId || !isForOwnTasks(service)),
     );
-    if (isServed || table?.collections.get('published')?.elements.has(key) !== true) {
+    if (isServed || table?.collections.get('shoal_published')?.elements.has(key) !== true) {
       return broken(`no rule in the kernel sends port ${port}/${protocol} on`);
     }
     const elsewhere =
@@ -205,7 +209,7 @@ function targetOf(address: string, network: DesiredNetwork, context: TraceContex
   const toNode = stepsToNode(endpoint, network, context);
   const locals = context.actual.ruleset
     .get(inetTable)
-    ?.collections.get(isIpv6(address) ? 'locals6' : 'locals4')?.elements;
+    ?.collections.get(isIpv6(address) ? 'shoal_locals6' : 'shoal_locals4')?.elements;
   const visibleAddress = passingStep(
     locals?.has(address)
       ? 'the task sees the address of the client'

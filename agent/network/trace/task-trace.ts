@@ -199,7 +199,7 @@ function destinationsFor(
   const isAnswered = (six ? actual.links.addresses : actual.links.routes).has(`${address} dev ${bridge}`);
   if (!isAnswered) return broken(`this node does not answer for ${address} on bridge ${bridge}`);
   const table = actual.ruleset.get(inetTable);
-  const map = six ? 'vips6' : 'vips4';
+  const map = six ? 'shoal_vips6' : 'shoal_vips4';
   const serves = desired.services
     .filter(
       ({ name, networks }) =>
@@ -212,7 +212,7 @@ function destinationsFor(
     );
   if (!isLookedUp(table, map)) {
     return broken(
-      'the rules for virtual addresses are missing in the kernel (chain pre of table inet shoal)',
+      'the rules for virtual addresses are missing in the kernel (chain shoal_pre of table inet shoal)',
     );
   }
   const chain = /^goto (\S+)$/.exec(
@@ -287,7 +287,11 @@ function stepsToward(
   const table = context.actual.ruleset.get(inetTable);
   const elements = (name: string) => table?.collections.get(name)?.elements;
   const isSelf = addresses.get(network.id)?.includes(address) === true;
-  if (isSelf && !isDirect && !elements(isIpv6(address) ? 'self6' : 'self4')?.has(`${address} . ${address}`)) {
+  if (
+    isSelf &&
+    !isDirect &&
+    !elements(isIpv6(address) ? 'shoal_self6' : 'shoal_self4')?.has(`${address} . ${address}`)
+  ) {
     return [
       brokenStep(
         'it is the asking task itself, and no rule gives its packets another source: it would drop them',
@@ -295,7 +299,7 @@ function stepsToward(
     ];
   }
   if (isSelf) return [passingStep('it is the asking task itself')];
-  if (isDirect && !elements('same')?.has(`"${bridge}" . "${bridge}"`)) {
+  if (isDirect && !elements('shoal_same')?.has(`"${bridge}" . "${bridge}"`)) {
     return [brokenStep(`no rule lets packets pass on bridge ${bridge}`)];
   }
   return stepsToNode(endpoint, network, context);

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { type DesiredDataPlane, emptyDataPlane, withUpdate } from '../../../agent/network/desired-state.ts';
 import { Kernel } from '../../../agent/network/kernel/kernel.ts';
-import { firewallCommands, forwardChain } from '../../../agent/network/nftables/iptables-forward.ts';
+import { hasPrefix } from '../../../agent/network/nftables/nft-objects.ts';
 import { parseRuleset, rulesetCommands } from '../../../agent/network/nftables/nft-syntax.ts';
 import { hexadecimalOf, rulesetOf } from '../../../agent/network/nftables/ruleset.ts';
 import { linkCommands, linksOf, parseLinks } from '../../../agent/network/overlay/vxlan-links.ts';
@@ -17,7 +17,7 @@ import {
   describeOperation,
   planDataPlane,
 } from '../../../agent/network/reconcile-plan.ts';
-import { desired, endpoint, here, network, service } from './desired-objects.ts';
+import { desired, here, network, sample } from './desired-objects.ts';
 import { NetworkNamespace } from './network-namespace.ts';
 
 const options = { nodeId: here, local: '192.0.2.1' };
@@ -31,39 +31,6 @@ const nothingThere: ActualDataPlane = {
   settings: new Map(),
   firewalls: {},
 };
-
-/** Two networks, one of them dual-stack and one the ingress; a service with two endpoints, one with none, one by port. */
-const sample: DesiredDataPlane = desired(
-  [
-    network(4097, { isIngress: true }),
-    network(4098, { subnets: ['10.60.2.0/24', 'fd00:60:2::/64'], gateways: ['10.60.2.254/24'] }),
-  ],
-  [
-    service('web', {
-      networks: [
-        { networkId: 'net4098', virtualAddresses: ['10.60.2.2', 'fd00:60:2::2'], aliases: [] },
-        { networkId: 'net4097', virtualAddresses: ['10.60.1.2'], aliases: [] },
-      ],
-      ports: [
-        { name: '', protocol: 'tcp', targetPort: 80, publishedPort: 8080 },
-        { name: '', protocol: 'udp', targetPort: 53, publishedPort: 5353 },
-      ],
-      endpoints: [
-        endpoint('net4098', '10.60.2.10,fd00:60:2::10', {
-          addresses: { net4098: ['10.60.2.10', 'fd00:60:2::10'], net4097: ['10.60.1.10'] },
-        }),
-        endpoint('net4098', '10.60.2.11', {
-          nodeId: 'node-2',
-          addresses: { net4098: ['10.60.2.11', 'fd00:60:2::11'], net4097: ['10.60.1.11'] },
-        }),
-      ],
-    }),
-    service('empty', {
-      networks: [{ networkId: 'net4098', virtualAddresses: ['10.60.2.3'], aliases: [] }],
-      ports: [{ name: '', protocol: 'tcp', targetPort: 80, publishedPort: 8081 }],
-    }),
-  ],
-);
 
 describe('the rules of a data plane', () => {
   it('spread a virtual address over the endpoints that are not draining', () => {
@@ -99,9 +66,9 @@ describe('the rules of a data plane', () => {
   it('reject connections to a virtual address and a port without a task', () => {
     const table = rulesetOf(sample, options).get('inet shoal');
     const collection = (name: string) => [...(table?.collections.get(name)?.elements.keys() ?? [])];
-    assert.deepEqual(collection('all4'), ['10.60.2.2', '10.60.1.2', '10.60.2.3']);
-    assert.deepEqual(collection('vips4'), ['"shoal4098" . 10.60.2.2', '"shoal4097" . 10.60.1.2']);
-    const refused = collection('published').filter((key) => !collection('ports').includes(key));
+    assert.deepEqual(collection('shoal_all4'), ['10.60.2.2', '10.60.1.2', '10.60.2.3']);
+    assert.deepEqual(collection('shoal_vips4'), ['"shoal4098" . 10.60.2.2', '"shoal4097" . 10.60.1.2']);
+    const refused = collection('shoal_published').filter((key) => !collection('shoal_ports').includes(key));
     assert.deepEqual(refused, ['6 . 8081']);
   });
 
@@ -126,7 +93,7 @@ describe('the rules of a data plane', () => {
     };
     const table = rulesetOf(told, options).get('inet shoal');
     const keys = (name: string) => [...(table?.collections.get(name)?.elements.keys() ?? [])];
-    assert.deepEqual(new Set([...keys('ports'), ...keys('published')]), new Set(['17 . 5353']));
+    assert.deepEqual(new Set([...keys('shoal_ports'), ...keys('shoal_published')]), new Set(['17 . 5353']));
     assert.equal(table?.chains.get('port_tcp_8080'), undefined);
   });
 
@@ -141,17 +108,28 @@ describe('the rules of a data plane', () => {
     const commands = rulesetCommands(before, after);
     assert.ok(
       commands.indexOf(
-        'delete element inet shoal vips4 { "shoal4098" . 10.60.2.2, "shoal4097" . 10.60.1.2 }',
+        'delete element inet shoal shoal_vips4 { "shoal4098" . 10.60.2.2, "shoal4097" . 10.60.1.2 }',
       ) >= 0,
       commands.join('\n'),
     );
     assert.ok(
       commands.indexOf('delete chain inet shoal vip4_4098_idweb') >
         commands.indexOf(
-          'delete element inet shoal vips4 { "shoal4098" . 10.60.2.2, "shoal4097" . 10.60.1.2 }',
+          'delete element inet shoal shoal_vips4 { "shoal4098" . 10.60.2.2, "shoal4097" . 10.60.1.2 }',
         ),
     );
     assert.deepEqual(rulesetCommands(after, after), []);
+  });
+});
+
+describe('the names of chains and objects', () => {
+  it('have a prefix, so that no release of nft takes them for keywords', () => {
+    const tables = rulesetOf(sample, { ...options, tcpTimeouts: new Map([['established', 60]]) }).values();
+    const names = [...tables].flatMap(({ collections, chains }) => [...collections.keys(), ...chains.keys()]);
+    assert.deepEqual(
+      names.filter((name) => !hasPrefix(name)),
+      [],
+    );
   });
 });
 
@@ -208,49 +186,6 @@ describe('updates of the managers', () => {
     );
     assert.equal(second.services, first.services);
     assert.deepEqual(withUpdate(second, { revision: '9', complete: true }).services, []);
-  });
-});
-
-describe('the firewall of the engine', () => {
-  const rules = [
-    `-A ${forwardChain} -o shoal+ -m conntrack --ctstate DNAT -j ACCEPT`,
-    `-A ${forwardChain} -i shoal+ -m conntrack --ctstate DNAT -j ACCEPT`,
-  ];
-  const whole = [
-    '-P FORWARD DROP',
-    `-N ${forwardChain}`,
-    `-A FORWARD -j ${forwardChain}`,
-    '-A FORWARD -j DOCKER',
-    ...rules,
-    `-A ${forwardChain} -i shoal4097 -o shoal4097 -j ACCEPT`,
-  ];
-  const bridges = ['shoal4097'];
-
-  it('is not changed while our chain is complete and first, and corrected otherwise', () => {
-    assert.deepEqual(firewallCommands(whole.join('\n'), bridges), []);
-    assert.ok(firewallCommands('-P FORWARD DROP', bridges).includes(`-N ${forwardChain}`));
-    const second = whole.map((line) => (line === '-A FORWARD -j DOCKER' ? '' : line));
-    second.splice(1, 0, '-A FORWARD -j DOCKER');
-    assert.ok(firewallCommands(second.join('\n'), bridges).includes(`-D FORWARD -j ${forwardChain}`));
-  });
-
-  it('has no chain of ours without networks', () => {
-    assert.deepEqual(firewallCommands(whole.join('\n'), []), [
-      '*filter',
-      `-D FORWARD -j ${forwardChain}`,
-      `-F ${forwardChain}`,
-      `-X ${forwardChain}`,
-      'COMMIT',
-    ]);
-    assert.deepEqual(firewallCommands('-P FORWARD ACCEPT', []), []);
-  });
-
-  it('gets no chain while nothing in it drops packets, because iptables would leave a table behind', () => {
-    assert.deepEqual(firewallCommands('-P INPUT ACCEPT\n-P FORWARD ACCEPT\n-P OUTPUT ACCEPT', bridges), []);
-    const alone = whole.filter((line) => line !== '-A FORWARD -j DOCKER').slice(1);
-    const commands = firewallCommands(['-P FORWARD ACCEPT', ...alone].join('\n'), bridges);
-    assert.ok(commands.includes(`-X ${forwardChain}`), commands.join());
-    assert.ok(firewallCommands('-P FORWARD ACCEPT\n-A FORWARD -j DROP', bridges).length > 0);
   });
 });
 
@@ -332,7 +267,9 @@ describe('encrypted networks', () => {
   });
 
   it('are dropped by the rules outside of a tunnel, before there is a tunnel', () => {
-    const elements = rulesetOf(state(''), options).get('inet shoal')?.collections.get('secret')?.elements;
+    const elements = rulesetOf(state(''), options)
+      .get('inet shoal')
+      ?.collections.get('shoal_secret')?.elements;
     assert.deepEqual([...(elements?.keys() ?? [])], ['0x1002']);
     assert.equal(planDataPlane(state(''), nothingThere, { ...options, keys: own })[0]?.kind, 'nft');
   });
@@ -416,10 +353,10 @@ describe('a plan in a kernel', () => {
     const plan = async () => planDataPlane(sample, await readActual(kernel, sample), lacking);
     await executePlan(kernel, await plan());
     assert.deepEqual(await plan(), []);
-    const chain = () => kernel.run('nft', ['list', 'chain', 'inet', 'shoal', 'post']);
-    assert.match(await chain(), /iifname \. oifname @same ct status dnat masquerade/);
+    const chain = () => kernel.run('nft', ['list', 'chain', 'inet', 'shoal', 'shoal_post']);
+    assert.match(await chain(), /iifname \. oifname @shoal_same ct status dnat masquerade/);
     await reconcile(sample);
-    assert.ok(!(await chain()).includes('@same'));
+    assert.ok(!(await chain()).includes('@shoal_same'));
   });
 
   it('tracks ended and unanswered connections for a second, and others as long as the host does', async () => {
@@ -440,9 +377,9 @@ describe('a plan in a kernel', () => {
 
   it('restores what others removed or changed', async () => {
     for (const damage of [
-      () => kernel.nft(['flush chain inet shoal pre']),
-      () => kernel.nft(['delete element inet shoal vips4 { "shoal4098" . 10.60.2.2 }']),
-      () => kernel.nft(['add rule inet shoal in drop']),
+      () => kernel.nft(['flush chain inet shoal shoal_pre']),
+      () => kernel.nft(['delete element inet shoal shoal_vips4 { "shoal4098" . 10.60.2.2 }']),
+      () => kernel.nft(['add rule inet shoal shoal_in drop']),
       () => kernel.nft(['delete table bridge shoal']),
       () => kernel.ip(['link delete vx4097']),
       () => kernel.ip(['link set vx4098 nomaster', 'route del local 10.60.2.2 dev shoal4098']),

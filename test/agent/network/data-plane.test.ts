@@ -238,7 +238,7 @@ describe('a data plane', function () {
     const { port } = other.address() as { port: number };
     plane.follow(whole(1, web(['10.60.1.11'], [port])));
     await confirmed(1);
-    const ports = () => kernel.run('nft', ['list', 'map', 'inet', 'shoal', 'ports']);
+    const ports = () => kernel.run('nft', ['list', 'map', 'inet', 'shoal', 'shoal_ports']);
     assert.ok(!(await ports()).includes(String(port)));
     await waitFor('the reason', boundMs, () =>
       reports.some(({ problems }) =>
@@ -386,7 +386,7 @@ describe('a data plane', function () {
 
   const strangers: readonly [string, string][] = [
     ['flushes all of nftables', 'nft flush ruleset'],
-    ['deletes a rule', 'nft flush chain inet shoal pre'],
+    ['deletes a rule', 'nft flush chain inet shoal shoal_pre'],
     ['deletes an interface', 'ip link delete vx4097'],
     ['takes an interface out of its bridge', 'ip link set vx4097 nomaster down'],
     ['deletes a route', 'ip route del table local 10.60.1.2 dev shoal4097'],
@@ -487,13 +487,13 @@ describe('a data plane', function () {
     assert.deepEqual(empty, { question_id: '5', revision: '1', operations: [] });
     await kernel.nft([
       'flush chain inet shoal vip4_4097_web',
-      'delete element inet shoal peers4 { 192.0.2.2 }',
+      'delete element inet shoal shoal_peers4 { 192.0.2.2 }',
     ]);
     await kernel.ip(['link set vx4097 mtu 1400']);
     const { operations } = (await ask({ id: '6', difference: {} })) ?? {};
     assert.deepEqual(operations, [
       'nft add rule inet shoal vip4_4097_web dnat ip to 10.60.1.11',
-      'nft add element inet shoal peers4 { 192.0.2.2 }',
+      'nft add element inet shoal shoal_peers4 { 192.0.2.2 }',
       'ip link set vx4097 mtu 1450 master shoal4097 up',
     ]);
     assert.deepEqual((await ask({ id: '7', difference: {} }))?.operations, operations, 'nothing was done');

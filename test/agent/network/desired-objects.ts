@@ -95,3 +95,36 @@ export function whole(revision: number, ...services: EndpointsUpdate['services']
     services,
   };
 }
+
+/** Two networks, one of them dual-stack and one the ingress; a service with two endpoints, one with none, one by port. */
+export const sample: DesiredDataPlane = desired(
+  [
+    network(4097, { isIngress: true }),
+    network(4098, { subnets: ['10.60.2.0/24', 'fd00:60:2::/64'], gateways: ['10.60.2.254/24'] }),
+  ],
+  [
+    service('web', {
+      networks: [
+        { networkId: 'net4098', virtualAddresses: ['10.60.2.2', 'fd00:60:2::2'], aliases: [] },
+        { networkId: 'net4097', virtualAddresses: ['10.60.1.2'], aliases: [] },
+      ],
+      ports: [
+        { name: '', protocol: 'tcp', targetPort: 80, publishedPort: 8080 },
+        { name: '', protocol: 'udp', targetPort: 53, publishedPort: 5353 },
+      ],
+      endpoints: [
+        endpoint('net4098', '10.60.2.10,fd00:60:2::10', {
+          addresses: { net4098: ['10.60.2.10', 'fd00:60:2::10'], net4097: ['10.60.1.10'] },
+        }),
+        endpoint('net4098', '10.60.2.11', {
+          nodeId: 'node-2',
+          addresses: { net4098: ['10.60.2.11', 'fd00:60:2::11'], net4097: ['10.60.1.11'] },
+        }),
+      ],
+    }),
+    service('empty', {
+      networks: [{ networkId: 'net4098', virtualAddresses: ['10.60.2.3'], aliases: [] }],
+      ports: [{ name: '', protocol: 'tcp', targetPort: 80, publishedPort: 8081 }],
+    }),
+  ],
+);

@@ -92,7 +92,7 @@ describe('lab: a separate data path address, and no br_netfilter', () => {
       for (const other of others)
         assert.ok(entries.includes(`dst ${dataPathOf(other)} self permanent`), entries);
       assert.ok(!/dst 10\.77\./.test(entries), entries);
-      const { stdout: guard } = await host.exec('nft', 'list', 'set', 'inet', 'shoal', 'peers4');
+      const { stdout: guard } = await host.exec('nft', 'list', 'set', 'inet', 'shoal', 'shoal_peers4');
       for (const other of others) assert.ok(guard.includes(dataPathOf(other)), guard);
     }
   });

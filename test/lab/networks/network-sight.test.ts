@@ -17,7 +17,7 @@ import { webServer } from '../requests.ts';
 
 /** Longer than a node's reconcile interval. */
 const boundMs = 45_000;
-const flushed = 'nft flush chain inet shoal pre';
+const flushed = 'nft flush chain inet shoal shoal_pre';
 
 describe('lab: visibility of networks', () => {
   let lab: Lab;
@@ -151,7 +151,7 @@ describe('lab: visibility of networks', () => {
     });
     await second.whileRepeating(flushed, async () => {
       const lacks = (lines: readonly string[]) =>
-        lines.length === 3 && lines.every((line) => line.startsWith('nft add rule inet shoal pre '));
+        lines.length === 3 && lines.every((line) => line.startsWith('nft add rule inet shoal shoal_pre '));
       await waitFor('what it lacks', boundMs, async () => lacks((await diff('h2')).split('\n')));
       // A change that is still on its way to the node does not count as missing, and arrives soon.
       await waitFor('the other node to lack nothing', boundMs, async () => {
@@ -251,7 +251,7 @@ describe('lab: visibility of networks', () => {
         return reached >= 2 && reached < 6;
       });
     });
-    await second.whileRepeating(`${flushed}; nft flush chain inet shoal pre_again`, async () => {
+    await second.whileRepeating(`${flushed}; nft flush chain inet shoal shoal_pre_again`, async () => {
       const lacking = /^h2: the rules for virtual addresses are missing in the kernel/;
       await waitFor('the rules to be missed', boundMs, async () =>
         lacking.test(breaksOf(await trace('web:80')).join()),

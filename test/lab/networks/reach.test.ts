@@ -222,7 +222,7 @@ describe('lab: how services are reached', () => {
       }
     }
     assert.match(wordsOf(await trace('h1:8001')).join(), /^no service publishes port 8001\/tcp$/);
-    await third.whileRepeating('nft delete element inet shoal ports "{ 6 . 8000 }"', async () => {
+    await third.whileRepeating('nft delete element inet shoal shoal_ports "{ 6 . 8000 }"', async () => {
       await waitFor('the rule to be missed', boundMs, async () => {
         const broken = await trace('h3:8000');
         const last = wordsOf(broken).at(-1) ?? '';

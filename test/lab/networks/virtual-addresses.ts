@@ -78,7 +78,7 @@ export async function pathEvidence({ host, containerId, service }: VirtualAddres
   const looks = [
     () => runInContainer(`cat /etc/resolv.conf; nslookup ${service} 2>&1`),
     () => runInContainer('ip -4 address; ip -6 address; ip -6 route; ip -6 neigh'),
-    () => outside('ss', '-lnu', 'sport', '=', ':53'),
+    () => outside('ss', '-lnu', 'sport', '=', ':61053'),
     () => outside('ip', '-6', 'address'),
     () => outside('ip', '-6', 'route', 'show', 'table', 'all'),
     () => outside('ip', '-6', 'neigh'),

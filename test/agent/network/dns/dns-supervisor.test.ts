@@ -7,6 +7,7 @@ import { createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import packet from 'dns-packet';
+import { dnsServerPort } from '../../../../agent/network/desired-state.ts';
 import { sendLine } from '../../../../agent/network/dns/dns-control-protocol.ts';
 import { DnsProcess } from '../../../../agent/network/dns/dns-process.ts';
 import { DnsSupervisor } from '../../../../agent/network/dns/dns-supervisor.ts';
@@ -36,7 +37,7 @@ function state(address: string) {
 async function webs(): Promise<unknown[]> {
   const socket = createSocket('udp4');
   try {
-    socket.connect(53, gateway);
+    socket.connect(dnsServerPort, gateway);
     await once(socket, 'connect');
     socket.send(packet.encode({ type: 'query', id: 7, questions: [{ type: 'A', name: 'web' }], flags: 256 }));
     const [answer] = (await once(socket, 'message')) as [Buffer];
@@ -204,7 +205,7 @@ describe('a DNS process', function () {
     const elsewhere = desired([network(4097, { gateways: ['192.0.2.77/24'] })], []);
     const one = agent();
     await one.setState(elsewhere);
-    assert.match((await one.listen(elsewhere)).join(), /192\.0\.2\.77 port 53: .*EADDRNOTAVAIL/);
+    assert.match((await one.listen(elsewhere)).join(), /192\.0\.2\.77 port 61053: .*EADDRNOTAVAIL/);
     const broken = new DnsSupervisor({
       ...{ folder: join(folder, 'other'), version: '1', clock: realClock, log: silentLog, onLost() {} },
       program: [join(folder, 'missing')],

@@ -116,7 +116,7 @@ describe('pending connections', () => {
       );
       const another = start(...enter, process.execPath, '-e', server);
       await once(another.stdout!, 'data');
-      await there.nft(['flush set inet shoal silent']);
+      await there.nft(['flush set inet shoal shoal_silent']);
       assert.match(String((await once(asker.stdout!, 'data'))[0]), /connected/);
     });
 

@@ -41,6 +41,15 @@ describe('an interactive nft session', function () {
     assert.match(await standing(), /chain c \{\s+accept/);
   });
 
+  it('names the command of a long transaction that failed', async () => {
+    const valid = Array.from({ length: 100 }, (_, index) => `add chain inet a valid${index}`);
+    for (const failing of ['add rule inet a nowhere accept', 'add chain inet a accept']) {
+      await assert.rejects(new Kernel({ prefix }).nft([...valid, failing, ...valid]), {
+        message: new RegExp(`^nft: Error: .*, in: ${failing}$`),
+      });
+    }
+  });
+
   it('sees changes of other programs', async () => {
     await shells.run([...prefix, 'nft', 'flush', 'ruleset'], '');
     assert.match((await session.run(['add chain inet a d'])) ?? '', /No such file or directory/);

@@ -111,15 +111,15 @@ describe('the DNS port', () => {
     ['rules', {}],
     ['the proxy', { 'shoal.ingress': 'proxy-protocol' }],
   ] as const) {
-    it(`is reserved for DNS where there are networks with names, and reported: published by ${how}`, async () => {
+    it(`is refused and reported when it is published by ${how}`, async () => {
       const rules = new RuleSync(new EmptyKernel(), realClock, () => options);
-      const ports = [{ name: '', protocol: 'tcp' as const, targetPort: 5353, publishedPort: 53 }];
+      const ports = [{ name: '', protocol: 'tcp' as const, targetPort: 5353, publishedPort: 61053 }];
       const state = desired(networks, [service('dns', { ports, options: asked })]);
       try {
         await rules.sync(() => state, false);
         assert.deepEqual(
           [...rules.refusedPorts],
-          [['tcp/53', 'port 53/tcp is used by the DNS server of this node: publish another port']],
+          [['tcp/61053', 'port 61053/tcp is used by the DNS server of this node: publish another port']],
         );
         assert.deepEqual(rules.allowed(state).services[0]?.ports, []);
         assert.equal(rules.proxied.size, 0);

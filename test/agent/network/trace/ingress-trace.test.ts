@@ -237,7 +237,7 @@ describe('a trace from outside', () => {
       'the chain that asks was flushed',
       /^✘ the rules for published ports are missing in the kernel/,
       withTable(held(state()), ({ chains }) => ({
-        chains: new Map([...chains].filter(([name]) => !name.startsWith('pre'))),
+        chains: new Map([...chains].filter(([name]) => !name.startsWith('shoal_pre'))),
       })),
     ],
     [
@@ -246,7 +246,7 @@ describe('a trace from outside', () => {
       withTable(held(state()), ({ collections }) => ({
         collections: new Map([
           ...collections,
-          ['ports', { ...collections.get('ports')!, elements: new Map() }],
+          ['shoal_ports', { ...collections.get('shoal_ports')!, elements: new Map() }],
         ]),
       })),
     ],

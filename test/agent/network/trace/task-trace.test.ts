@@ -182,7 +182,7 @@ describe('a trace', () => {
       /^✘ the rules for virtual addresses are missing/,
       ({ ruleset }) => ({
         ruleset: withTable(ruleset, ({ chains }) => ({
-          chains: new Map([...chains].filter(([name]) => !name.startsWith('pre'))),
+          chains: new Map([...chains].filter(([name]) => !name.startsWith('shoal_pre'))),
         })),
       }),
     ],
@@ -200,7 +200,7 @@ describe('a trace', () => {
         ruleset: withTable(ruleset, ({ collections }) => ({
           collections: new Map([
             ...collections,
-            ['vips4', { ...collections.get('vips4')!, elements: new Map() }],
+            ['shoal_vips4', { ...collections.get('shoal_vips4')!, elements: new Map() }],
           ]),
         })),
       }),
@@ -255,7 +255,7 @@ describe('a trace', () => {
         ruleset: withTable(ruleset, ({ collections }) => ({
           collections: new Map([
             ...collections,
-            ['same', { ...collections.get('same')!, elements: new Map() }],
+            ['shoal_same', { ...collections.get('shoal_same')!, elements: new Map() }],
           ]),
         })),
       }),
@@ -400,7 +400,7 @@ describe('an arrival', () => {
     const stranger = withTable(sight.actual.ruleset, ({ collections }) => ({
       collections: new Map([
         ...collections,
-        ['peers4', { ...collections.get('peers4')!, elements: new Map() }],
+        ['shoal_peers4', { ...collections.get('shoal_peers4')!, elements: new Map() }],
       ]),
     }));
     const dropping = { ...sight, actual: { ...sight.actual, ruleset: stranger } };

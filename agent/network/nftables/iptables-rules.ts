@@ -1,0 +1,103 @@
+/**
+ * The iptables rules that let our packets pass the rules of the engine and of the host's firewall. Pure. In: the output of
+ * `iptables -S`. Out: the lines for `iptables-restore` that correct our two chains. The engine and firewalls insert their
+ * rules when they restart, and flushing the table leaves a policy that drops everything, so every reconciliation checks
+ * both. Where a built-in chain drops nothing we add nothing, because iptables would leave a table behind.
+ */
+import { bridgeName, type DesiredDataPlane, dnsServerPort } from '../desired-state.ts';
+import { tunnelPattern } from '../overlay/wireguard.ts';
+
+export const forwardChain = 'SHOAL-FORWARD';
+export const inputChain = 'SHOAL-INPUT';
+/** The chain in which administrators restrict access to containers. */
+const userChain = 'DOCKER-USER';
+const userJump = `-A FORWARD -j ${userChain}`;
+/** A rule of the engine in FORWARD: a jump to one of its chains, or a rule for one of its bridges. */
+const engineRule = / -j DOCKER(?!-USER)| -[io] (?:docker0|docker_gwbridge|br-[0-9a-f]{12}|shoal\d+) /;
+
+interface OwnChain {
+  readonly name: string;
+  /** The built-in chain that jumps to it. */
+  readonly parent: string;
+  /** Without `-A NAME`, as `iptables -S` prints them; none: the chain is removed. */
+  readonly rules: readonly string[];
+  /** How many rules of the parent come before the jump. */
+  readonly position: number;
+}
+
+/** Lines for `iptables-restore --noflush` that correct the filter table of `listing`; none when it is correct. */
+export function firewallCommands(
+  listing: string,
+  desired: DesiredDataPlane,
+  family: 'ipv4' | 'ipv6',
+): string[] {
+  const lines = listing.split('\n').map((line) => line.trim());
+  const chains = [forwardChainOf(lines, desired), inputChainOf(desired, family)];
+  const commands = chains.flatMap((chain) => chainCommands(lines, chain));
+  return commands.length === 0 ? [] : ['*filter', ...commands, 'COMMIT'];
+}
+
+/**
+ * Accepts connections that our tables sent to a task, and packets within one network. It comes directly before the
+ * engine's rules, so that the administrator's rules apply to tasks as they do to other containers.
+ */
+function forwardChainOf(lines: readonly string[], { networks }: DesiredDataPlane): OwnChain {
+  const others = foreignRules(lines, 'FORWARD', forwardChain);
+  const userIndex = others.indexOf(userJump);
+  const engineIndex = others.findIndex((rule) => engineRule.test(rule));
+  const position = engineIndex < 0 ? userIndex + 1 : engineIndex;
+  // Engine 20.10 sometimes leaves its isolation rules before the jump to the administrator's chain.
+  const userRules = userIndex >= position ? [`-i shoal+ -j ${userChain}`, `-o shoal+ -j ${userChain}`] : [];
+  const rules = [
+    ...userRules,
+    '-o shoal+ -m conntrack --ctstate DNAT -j ACCEPT',
+    '-i shoal+ -m conntrack --ctstate DNAT -j ACCEPT',
+    ...networks
+      .map(bridgeName)
+      .sort()
+      .map((bridge) => `-i ${bridge} -o ${bridge} -j ACCEPT`),
+  ];
+  return { name: forwardChain, parent: 'FORWARD', position, rules: networks.length === 0 ? [] : rules };
+}
+
+/**
+ * Accepts what reaches the host from within the cluster's networks and has no documented port: DNS queries of containers,
+ * and vxlan packets that come out of a WireGuard tunnel.
+ */
+function inputChainOf({ networks, dataPathPort }: DesiredDataPlane, family: 'ipv4' | 'ipv6'): OwnChain {
+  const dns = ['udp', 'tcp'].map(
+    (protocol) =>
+      `-i shoal+ -p ${protocol} -m ${protocol} --dport ${dnsServerPort} -m conntrack --ctstate DNAT -j ACCEPT`,
+  );
+  const tunnelled = [`-i ${tunnelPattern.replace('*', '+')} -p udp -m udp --dport ${dataPathPort} -j ACCEPT`];
+  const isNeeded = family === 'ipv4' ? networks.length > 0 : networks.some(({ isEncrypted }) => isEncrypted);
+  const rules = family === 'ipv4' ? dns : tunnelled;
+  return { name: inputChain, parent: 'INPUT', position: 0, rules: isNeeded ? rules : [] };
+}
+
+/** The rules of `parent` without the jumps to our chain `name`. */
+function foreignRules(lines: readonly string[], parent: string, name: string): string[] {
+  return rulesIn(lines, parent).filter((rule) => rule !== `-A ${parent} -j ${name}`);
+}
+
+function rulesIn(lines: readonly string[], chain: string): string[] {
+  return lines.filter((line) => line.startsWith(`-A ${chain} `));
+}
+
+function chainCommands(lines: readonly string[], { name, parent, rules, position }: OwnChain): string[] {
+  const exists = lines.includes(`-N ${name}`);
+  const all = rulesIn(lines, parent);
+  const others = foreignRules(lines, parent, name);
+  const removeJumps = Array<string>(all.length - others.length).fill(`-D ${parent} -j ${name}`);
+  const isOpen = others.length === 0 && !lines.includes(`-P ${parent} DROP`);
+  if (rules.length === 0 || isOpen) return exists ? [...removeJumps, `-F ${name}`, `-X ${name}`] : [];
+  const wanted = rules.map((rule) => `-A ${name} ${rule}`);
+  const isInPlace = removeJumps.length === 1 && all[position] === `-A ${parent} -j ${name}`;
+  if (isInPlace && rulesIn(lines, name).join('\n') === wanted.join('\n')) return [];
+  return [
+    exists ? `-F ${name}` : `-N ${name}`,
+    ...wanted,
+    ...removeJumps,
+    `-I ${parent} ${position + 1} -j ${name}`,
+  ];
+}
