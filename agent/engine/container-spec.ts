@@ -173,6 +173,8 @@ function hostConfig(
         Source: source,
         Target: target,
         ReadOnly: true,
+        // A recursively read-only mount, the default since Engine 25, would keep the noexec that /run has on Debian.
+        BindOptions: { ReadOnlyNonRecursive: true },
       })),
     ],
     ReadonlyRootfs: spec.read_only === true,

@@ -234,7 +234,7 @@ export class TmpfsTaskFiles implements TaskFiles {
     await mkdir(this.#folder, { recursive: true, mode: 0o700 });
     if (await isInMemory(this.#folder)) return;
     try {
-      await run('mount', ['-t', 'tmpfs', '-o', 'mode=0700,nosuid,nodev,noexec', tmpfsName, this.#folder]);
+      await run('mount', ['-t', 'tmpfs', '-o', 'mode=0700,nosuid,nodev', tmpfsName, this.#folder]);
     } catch (error) {
       throw new ShoalError(
         'failed-precondition',

@@ -1,39 +1,66 @@
 /**
- * The credentials that `docker login` keeps for an image's registry, in its file or by a credential helper, as the API's header
- * carries them.
+ * The credentials that `docker login` keeps for an image's registry, as the API's header carries them. As with `docker`,
+ * DOCKER_AUTH_CONFIG comes first, then a credential helper or the configuration file.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { registryOf } from '../../proto/syntax/image-registry.ts';
+import {
+  dockerHub,
+  paddedRegistryAuth,
+  registryOf,
+  registryOfLoginKey,
+} from '../../proto/syntax/image-registry.ts';
 
 /** A helper may wait for a keychain or for the user. */
 const helperTimeoutMs = 60_000;
 
+type Environment = Record<string, string | undefined>;
+
+interface Login {
+  readonly auth?: string;
+  readonly username?: string;
+  readonly password?: string;
+  readonly identitytoken?: string;
+}
+
 interface DockerConfig {
-  readonly auths?: Record<string, { auth?: string; identitytoken?: string }>;
+  readonly auths?: Record<string, Login | null> | null;
   readonly credsStore?: string;
   readonly credHelpers?: Record<string, string>;
 }
 
-/** X-Registry-Auth for `image`; empty when there is no login for its registry. */
-export function registryAuthHeader(
-  image: string,
-  environment: Record<string, string | undefined>,
-): Record<string, string> {
-  const path = join(environment.DOCKER_CONFIG ?? join(homedir(), '.docker'), 'config.json');
-  if (!existsSync(path)) return {};
-  const registry = registryOf(image);
-  const config = readConfig(path);
-  const helper = config.credHelpers?.[registry] ?? config.credsStore;
-  const found = helper
-    ? fromHelper(helper, registry, environment, path)
-    : fromFile(config.auths?.[registry] ?? config.auths?.[`https://${registry}`]);
-  if (found === undefined) return {};
-  const header = { ...found, serveraddress: registry };
-  return { 'X-Registry-Auth': Buffer.from(JSON.stringify(header)).toString('base64url') };
+/**
+ * Returns a function that gives X-Registry-Auth for an image, or no header when there is no login for its registry. Each
+ * registry is looked up once, so a helper asks the user once and `warn` is called once.
+ */
+export function registryAuthHeaders(
+  environment: Environment,
+  warn: (warning: string) => void,
+): (image: string) => Record<string, string> {
+  const path = join(environment.DOCKER_CONFIG || join(homedir(), '.docker'), 'config.json');
+  const known = new Map<string, Record<string, string>>();
+  const headerOf = (registry: string): Record<string, string> => {
+    const found = fromVariable(registry, environment, warn) ?? fromConfig(registry, environment, path);
+    if (found === undefined) {
+      const [name, argument] = registry === dockerHub ? ['Docker Hub', ''] : [registry, ` ${registry}`];
+      warn(
+        `Warning: --with-registry-auth found no login for ${name} in ${path}. ` +
+          `If the image is private, run "docker login${argument}" and repeat this command.`,
+      );
+      return {};
+    }
+    const json = JSON.stringify({ ...found, serveraddress: registry });
+    return { 'X-Registry-Auth': paddedRegistryAuth(Buffer.from(json).toString('base64url')) };
+  };
+  return (image) => {
+    const registry = registryOf(image);
+    const header = known.get(registry) ?? headerOf(registry);
+    known.set(registry, header);
+    return header;
+  };
 }
 
 interface Credentials {
@@ -42,12 +69,37 @@ interface Credentials {
   readonly identitytoken?: string;
 }
 
-function fromFile(entry: { auth?: string; identitytoken?: string } | undefined): Credentials | undefined {
-  if (!entry?.auth && !entry?.identitytoken) return undefined;
-  const [username = '', ...password] = Buffer.from(entry.auth ?? '', 'base64')
-    .toString('utf8')
-    .split(':');
-  const token = entry.identitytoken ? { identitytoken: entry.identitytoken } : {};
+function fromVariable(
+  registry: string,
+  { DOCKER_AUTH_CONFIG }: Environment,
+  warn: (warning: string) => void,
+): Credentials | undefined {
+  if (!DOCKER_AUTH_CONFIG) return undefined;
+  try {
+    return fromLogins(registry, JSON.parse(DOCKER_AUTH_CONFIG) as DockerConfig);
+  } catch {
+    // The parser's message would quote the variable, which holds passwords.
+    warn('Warning: DOCKER_AUTH_CONFIG is ignored, because it is not JSON of the form {"auths": {…}}.');
+    return undefined;
+  }
+}
+
+function fromConfig(registry: string, environment: Environment, path: string): Credentials | undefined {
+  if (!existsSync(path)) return undefined;
+  const config = readConfig(path);
+  const helper = config.credHelpers?.[registry] ?? config.credsStore;
+  return helper ? fromHelper(helper, registry, environment, path) : fromLogins(registry, config);
+}
+
+function fromLogins(registry: string, { auths }: DockerConfig): Credentials | undefined {
+  const login =
+    auths?.[registry] ??
+    Object.entries(auths ?? {}).find(([key]) => registryOfLoginKey(key) === registry)?.[1];
+  if (!login?.auth && !login?.username && !login?.identitytoken) return undefined;
+  const [username = '', ...password] = login.auth
+    ? Buffer.from(login.auth, 'base64').toString('utf8').split(':')
+    : [login.username, login.password];
+  const token = login.identitytoken ? { identitytoken: login.identitytoken } : {};
   return { username, password: password.join(':'), ...token };
 }
 
@@ -58,7 +110,7 @@ function fromFile(entry: { auth?: string; identitytoken?: string } | undefined):
 function fromHelper(
   helper: string,
   registry: string,
-  env: Record<string, string | undefined>,
+  env: Environment,
   path: string,
 ): Credentials | undefined {
   const program = `docker-credential-${helper}`;

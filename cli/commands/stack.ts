@@ -7,7 +7,7 @@ import { type ServiceSpec, stackLabel } from '../../proto/objects/objects.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import { type Context, collect, forEach, listOptions } from '../client/command-context.ts';
-import { registryAuthHeader } from '../client/registry-auth.ts';
+import { registryAuthHeaders } from '../client/registry-auth.ts';
 import { type DeployAnswer, deployBody, type ObjectName } from '../client/stack-request.ts';
 import { readTextFile } from '../client/text-files.ts';
 import { type Column, type ListOptions, print, printExact, printList, printNote } from '../output/output.ts';
@@ -219,9 +219,10 @@ async function compiledBody(name: string, flags: DeployFlags) {
 
 /** Service → the credentials of its image's registry, as the API's header carries them. */
 function credentialsOf(services: readonly ServiceSpec[]): Record<string, string> {
+  const authHeaderOf = registryAuthHeaders(process.env, printNote);
   return Object.fromEntries(
     services.flatMap(({ Name, TaskTemplate }) => {
-      const header = registryAuthHeader(TaskTemplate.ContainerSpec.Image, process.env)['X-Registry-Auth'];
+      const header = authHeaderOf(TaskTemplate.ContainerSpec.Image)['X-Registry-Auth'];
       return header === undefined ? [] : [[Name, header]];
     }),
   );

@@ -17,6 +17,7 @@ import type { Privileges__Output as WirePrivileges } from '../../proto/generated
 import type { SecretReference__Output as WireSecretReference } from '../../proto/generated/docker/swarmkit/v1/SecretReference.ts';
 import type { Duration__Output as WireDuration } from '../../proto/generated/google/protobuf/Duration.ts';
 import type { ContainerSpec, Driver, FileTarget, HealthConfig, Mount } from '../../proto/objects/objects.ts';
+import { paddedRegistryAuth } from '../../proto/syntax/image-registry.ts';
 
 const nanosPerSecond = 1_000_000_000;
 
@@ -50,7 +51,9 @@ export function wireContainerSpec(spec: ContainerSpec, pidsLimit: number | undef
     user: spec.User,
     groups: [...(spec.Groups ?? [])],
     privileges: wirePrivileges(spec.Privileges),
-    ...(spec.PullOptions ? { pull_options: { registry_auth: spec.PullOptions.RegistryAuth } } : {}),
+    ...(spec.PullOptions
+      ? { pull_options: { registry_auth: paddedRegistryAuth(spec.PullOptions.RegistryAuth) } }
+      : {}),
     init: spec.Init === undefined ? undefined : { value: spec.Init },
     tty: spec.TTY,
     open_stdin: spec.OpenStdin,

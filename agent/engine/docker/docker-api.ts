@@ -2,9 +2,11 @@
  * Sends requests to the Docker Engine API through dockerode's modem. In: typed path, query and body. Out:
  * JSON or a stream; every error is a ShoalError with the engine's own message.
  */
+
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { type ErrorCode, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { paddedRegistryAuth } from '../../../proto/syntax/image-registry.ts';
 
 export interface ApiRequest {
   readonly method: 'GET' | 'POST' | 'DELETE';
@@ -81,7 +83,9 @@ export class DockerApi {
           isStream: shape !== 'json',
           ...(shape === 'connection' && { hijack: true }),
           options: { _query: query, _body: request.body ?? {} },
-          headers: request.registryAuth ? { 'X-Registry-Auth': request.registryAuth } : {},
+          headers: request.registryAuth
+            ? { 'X-Registry-Auth': paddedRegistryAuth(request.registryAuth) }
+            : {},
           ...(request.signal && { abortSignal: request.signal }),
         },
         (error, answer) => {

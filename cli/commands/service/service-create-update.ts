@@ -4,7 +4,7 @@ import { canonicalServiceSpec, sameValue } from '../../../manager/model/services
 import type { ServiceMode, ServiceSpec } from '../../../proto/objects/objects.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import { type Context, collect } from '../../client/command-context.ts';
-import { registryAuthHeader } from '../../client/registry-auth.ts';
+import { registryAuthHeaders } from '../../client/registry-auth.ts';
 import { readEnvFile } from '../../flags/environment.ts';
 import {
   refusedFlags,
@@ -121,7 +121,7 @@ export function addCreate(service: Command, context: Context): void {
   }
   addSharedFlags(command).action(async (image: string, args: string[], flags: ServiceFlags) => {
     const spec = await createSpec(image, args, flags, context.client);
-    const headers = flags.withRegistryAuth ? registryAuthHeader(image, process.env) : {};
+    const headers = flags.withRegistryAuth ? registryAuthHeaders(process.env, printNote)(image) : {};
     const client = context.client();
     const answer = await client.post<CreateAnswer>('/services/create', spec, {}, headers);
     printWarnings(answer.Warnings);
@@ -193,12 +193,12 @@ export function addUpdate(service: Command, context: Context): void {
   }
   addSharedFlags(command).action(async (name: string, flags: ServiceFlags) => {
     if (flags.rollback) requireAlone(command, flags);
+    const authHeaderOf = registryAuthHeaders(process.env, printNote);
     const changed = await changeService(context, name, {
       change: (spec) => updateSpec(spec, flags, context.client),
       isDryRun: flags.dryRun === true,
       query: flags.rollback ? { rollback: 'previous' } : {},
-      headers: (spec) =>
-        flags.withRegistryAuth ? registryAuthHeader(spec.TaskTemplate.ContainerSpec.Image, process.env) : {},
+      headers: (spec) => (flags.withRegistryAuth ? authHeaderOf(spec.TaskTemplate.ContainerSpec.Image) : {}),
     });
     if (flags.dryRun) return;
     print(name);

@@ -352,7 +352,13 @@ describe('container spec', () => {
       [{ source: '/run/x/0', target: '/run/secrets/key' }],
     );
     assert.deepEqual((made.config.HostConfig as { Mounts: unknown[] }).Mounts, [
-      { Type: 'bind', Source: '/run/x/0', Target: '/run/secrets/key', ReadOnly: true },
+      {
+        Type: 'bind',
+        Source: '/run/x/0',
+        Target: '/run/secrets/key',
+        ReadOnly: true,
+        BindOptions: { ReadOnlyNonRecursive: true },
+      },
     ]);
     assert.deepEqual(made.config.Env, ['DOCKER_RESOURCE_GPU=g1,g2', 'DOCKER_RESOURCE_SSD=3']);
   });

@@ -91,6 +91,12 @@ describe('dispatcher/wire', () => {
     assert.equal(pulls({ Image: 'r.test/web:2' }), 'stale');
   });
 
+  it('pads credentials that an earlier client stored without padding', () => {
+    const sent = (RegistryAuth: string) =>
+      wireContainerSpec({ Image: 'a', PullOptions: { RegistryAuth } }, undefined).pull_options?.registry_auth;
+    assert.deepEqual(['e30', 'eyAgfQ', 'eyB9', 'e30='].map(sent), ['e30=', 'eyAgfQ==', 'eyB9', 'e30=']);
+  });
+
   it('a status is unchanged after sending and receiving', () => {
     const status: TaskStatus = {
       Timestamp: '2026-03-01T10:20:30.123456789Z',
