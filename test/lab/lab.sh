@@ -9,6 +9,9 @@
 #   lab all CMD...        the same on every live host, one after the other, output prefixed
 #   lab image NAME PATH   load an image into every engine. PATH: a docker-save tar, a rootfs tar or a rootfs directory
 #   lab busybox [NAME]    build an image from /bin/busybox (default name busybox:lab), load it into every engine
+#   lab name NAME [ADDRESS...]   what the switch's resolver answers for NAME; without an address: NXDOMAIN again
+#   lab allow PORT[/udp] [H...]  open a port in the firewall of these hosts (default: all) for everyone, also after a reboot
+#   lab firewall [H...]   load the firewall again, as its service does on a restart
 #   lab partition H...    cut these hosts off from the rest (they still reach each other: one call = one island)
 #   lab cut A B           cut only the pair A<->B          lab cut --oneway A B: B no longer hears A
 #   lab heal [H...]       undo partitions and cuts (all, or of these hosts)
@@ -27,6 +30,12 @@
 # The switch is one more such namespace ("sw") that holds the bridge; nothing is made in the caller's
 # network namespace, so several labs (LAB_NAME) can run side by side with the same subnet.
 #
+# As on real hosts, /run is mounted noexec, resolv.conf has the search domain lab.test and a resolver (on the switch) that
+# answers NXDOMAIN, and a firewall drops incoming packets except those of other hosts to the ports of docs/networks.md.
+#
+# Profiles: LAB_NET and LAB_PREFIX (24; the length of the LAN's prefix), LAB_SECOND_NET (e.g. 192.168.77: an eth1 in this /24 on a
+#   second switch; partition and cut concern only eth0), LAB_IMAGE_STORE=containerd, LAB_USERNS_REMAP=1 (root of containers
+#   is user 231072 and group 296608), LAB_FIREWALL=off (for hosts that get another firewall).
 # Environment: LAB_NAME (shoal-lab), LAB_DATA (/var/lib/$LAB_NAME), LAB_NET (10.77.0),
 #   LAB_DOCKERD_FLAGS (more flags for dockerd), LAB_ENGINE (a program to run in place of the built-in
 #   dockerd line; it gets LAB_HOST LAB_IP LAB_SOCK LAB_HOSTDATA LAB_CGROUP and must answer GET /_ping on LAB_SOCK),
@@ -39,7 +48,9 @@ trap '[[ -z $TMP ]] || rm -rf "$TMP"' EXIT
 
 SELF=$(readlink -f "$0")
 LAB_NAME=${LAB_NAME:-shoal-lab}
-LAB_NET=${LAB_NET:-10.77.0}                    # a /24; .1 is the switch, .(10+i) is host hi
+LAB_NET=${LAB_NET:-10.77.0}                    # .1 is the switch, .(10+i) is host hi
+LAB_PREFIX=${LAB_PREFIX:-24}
+LAB_FIREWALL=${LAB_FIREWALL:-off}
 LAB_DATA=${LAB_DATA:-/var/lib/$LAB_NAME}
 export LAB_NAME LAB_NET LAB_DATA
 RUN=/run/$LAB_NAME                             # sockets, pids, locks; one folder per host
@@ -92,32 +103,56 @@ as_host() { # runs as pid 1 of fresh net/mnt/uts/ipc/pid namespaces
   done < <(awk '{for(i=7;i<=NF;i++)if($i=="-"){f=$(i+1);break}; if(f=="nsfs"||f=="overlay")print $5}' /proc/self/mountinfo | tac)
   # private /run (docker, containerd, netns, xtables.lock live there); only the lab's own folder is shared
   local stage=$LAB_DATA/$h/.stage; mkdir -p "$stage"
-  mount --bind "$RUN" "$stage"; mount -t tmpfs -o mode=755 tmpfs /run
+  mount --bind "$RUN" "$stage"; mount -t tmpfs -o mode=755,nosuid,nodev,noexec tmpfs /run
   mkdir -p "$RUN" /run/lock /run/.cg; mount --move "$stage" "$RUN"
   # a /sys that shows this network namespace; the cgroup mounts move over
   mount --move "$CG" /run/.cg; umount -l /sys; mount -t sysfs sysfs /sys; mount --move /run/.cg "$CG"; rmdir /run/.cg
   umount -l /proc; mount -t proc proc /proc
-  # own /etc/docker, hosts and resolv.conf (the switch has no DNS: a lookup fails at once instead of hanging)
+  # own /etc/docker, hosts and resolv.conf
   mkdir -p "$LAB_DATA/$h/etc-docker"; if [[ -d /etc/docker ]]; then mount --bind "$LAB_DATA/$h/etc-docker" /etc/docker; fi
   { echo "127.0.0.1 localhost"; echo "$LAB_NET.1 sw registry"; for t in {1..40}; do echo "$LAB_NET.$((10+t)) h$t"; done; } >"$LAB_DATA/$h/hosts"
-  echo "nameserver $LAB_NET.1" >"$LAB_DATA/$h/resolv.conf"
+  printf 'nameserver %s\nsearch lab.test\n' "$LAB_NET.1" >"$LAB_DATA/$h/resolv.conf"
   mount --bind "$LAB_DATA/$h/hosts" /etc/hosts; mount --bind "$LAB_DATA/$h/resolv.conf" "$(readlink -f /etc/resolv.conf)"
   ip link set lo up
+  [[ $h == sw ]] || load_firewall "$h"
+  if [[ -n ${LAB_USERNS_REMAP:-} ]]; then        # "--userns-remap default" would add a user to this machine
+    echo nobody:231072:65536 >"$LAB_DATA/$h/subuid"; printf '%s:296608:65536\n' nobody nogroup >"$LAB_DATA/$h/subgid"
+    for t in subuid subgid; do mount --bind "$LAB_DATA/$h/$t" "/etc/$t"; done; fi
   echo ready >"$RUN/$h/ready.new"; mv "$RUN/$h/ready.new" "$RUN/$h/ready"
   read -r _ <"$RUN/$h/go"                      # blocks until the cable is plugged in
   [[ $h == sw || -n ${LAB_NO_ENGINE:-} ]] || as_engine "$h"
   trap : TERM INT HUP; sleep infinity &        # pid 1 stays and reaps orphans
   while :; do wait || true; done
 }
+load_firewall() { # load_firewall H, in H's network namespace: like "ufw default deny incoming"; rules of others stay
+  [[ $LAB_FIREWALL != off ]] || return 0
+  local tool net port peers
+  for tool in iptables ip6tables; do
+    peers=(); for net in $LAB_NET ${LAB_SECOND_NET:-}; do peers+=("-m iprange --src-range $net.2-$net.254"); done
+    [[ $tool == iptables ]] || peers=("-s fc00::/7")
+    { printf '%s\n' '*filter' ':INPUT DROP [0:0]' ':lab-input - [0:0]'
+      $tool -w -C INPUT -j lab-input 2>/dev/null || echo '-A INPUT -j lab-input'
+      echo '-A lab-input -i lo -j ACCEPT'
+      echo '-A lab-input -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT'
+      if [[ $tool == iptables ]]; then echo '-A lab-input -p icmp -j ACCEPT'; else echo '-A lab-input -p ipv6-icmp -j ACCEPT'; fi
+      echo '-A lab-input -m conntrack --ctstate INVALID -j DROP'
+      for net in "${peers[@]}"; do for port in 2377/tcp 4789/udp 51840:51841/udp 7946/tcp 7946/udp; do
+        echo "-A lab-input $net -p ${port#*/} --dport ${port%/*} -j ACCEPT"; done; done
+      for port in $(cat "$LAB_DATA/$1/allowed-ports" 2>/dev/null || true); do
+        echo "-A lab-input -p ${port#*/} --dport ${port%/*} -j ACCEPT"; done
+      echo COMMIT; } | $tool-restore -w --noflush; done; }
 as_engine() { # start the engine in the background; also entered by nsenter for "lab start" on a live host
   local h=$1; rm -f "$(sock "$h")"; ln -sfn "$(sock "$h")" /run/docker.sock
   export LAB_HOST=$h LAB_IP; LAB_IP=$(ip_of "$h"); export LAB_SOCK; LAB_SOCK=$(sock "$h")
   export LAB_HOSTDATA=$LAB_DATA/$h LAB_CGROUP=/$LAB_NAME/$h
   if [[ -n ${LAB_ENGINE:-} ]]; then setsid "$LAB_ENGINE" </dev/null >>"$LAB_DATA/$h/engine.log" 2>&1 9>&- &
   else rm -f /run/docker.pid
+    local profile=(--storage-driver overlay2)
+    [[ ${LAB_IMAGE_STORE:-} != containerd ]] || profile=(--feature containerd-snapshotter=true)
+    [[ -z ${LAB_USERNS_REMAP:-} ]] || profile+=(--userns-remap nobody:nogroup)
     # shellcheck disable=SC2086
     setsid dockerd -H "unix://$LAB_SOCK" --data-root "$LAB_DATA/$h/docker" --exec-root /run/docker --pidfile /run/docker.pid \
-      --cgroup-parent "/$LAB_NAME/$h" --storage-driver overlay2 --exec-opt native.cgroupdriver=cgroupfs --label "lab.host=$h" \
+      --cgroup-parent "/$LAB_NAME/$h" "${profile[@]}" --exec-opt native.cgroupdriver=cgroupfs --label "lab.host=$h" \
       ${LAB_DOCKERD_FLAGS:-} </dev/null >>"$LAB_DATA/$h/engine.log" 2>&1 9>&- &
   fi
   echo $! >"$RUN/$h/engine.pid"                # setsid does not fork here: this is the engine's pid inside the host
@@ -133,19 +168,31 @@ boot() { # boot H: namespaces, cable, engine; does not wait for the engine. No-o
   p=$(pid_of "$h") || die "host $h died: $(tail -3 "$LAB_DATA/$h/boot.log")"
   if [[ $h == sw ]]; then
     nsenter -t "$p" -n sh -ec "
-      ip link add br0 type bridge forward_delay 0 mcast_snooping 0; ip addr add $LAB_NET.1/24 dev br0; ip link set br0 up
+      ip link add br0 type bridge forward_delay 0 mcast_snooping 0; ip addr add $LAB_NET.1/$LAB_PREFIX dev br0; ip link set br0 up
       echo 0 >/proc/sys/net/ipv4/ip_forward
-      echo 0 >/proc/sys/net/ipv4/icmp_ratelimit # else the DNS refusals are thinned out and lookups hang for 5 s
+      echo 0 >/proc/sys/net/ipv4/icmp_ratelimit # else refusals are thinned out, and their senders wait for a timeout
       for f in iptables ip6tables arptables; do [ ! -e /proc/sys/net/bridge/bridge-nf-call-\$f ] || echo 0 >/proc/sys/net/bridge/bridge-nf-call-\$f; done"
+    [[ -z ${LAB_SECOND_NET:-} ]] || nsenter -t "$p" -n sh -ec "
+      ip link add second type bridge forward_delay 0 mcast_snooping 0; ip addr add $LAB_SECOND_NET.1/24 dev second; ip link set second up"
+    start_resolver "$p"
   else
-    i=$(idx "$h"); swip link del "p-$h" 2>/dev/null || true
+    i=$(idx "$h"); remove_cables "$h"
     swip link add "p-$h" type veth peer name eth0 netns "$p"
     swip link set "p-$h" master br0 up
     nsenter -t "$p" -n sh -ec "ip link set eth0 address $(printf '02:77:00:00:00:%02x' "$i") up
-      ip addr add $(ip_of "$h")/24 dev eth0; ip route add default via $LAB_NET.1"
+      ip addr add $(ip_of "$h")/$LAB_PREFIX dev eth0; ip route add default via $LAB_NET.1"
+    if [[ -n ${LAB_SECOND_NET:-} ]]; then
+      swip link add "q-$h" type veth peer name eth1 netns "$p"; swip link set "q-$h" master second up
+      nsenter -t "$p" -n sh -ec "ip link set eth1 address $(printf '02:77:00:00:01:%02x' "$i") up
+        ip addr add $LAB_SECOND_NET.$((10 + i))/24 dev eth1"; fi
   fi
   echo go >"$RUN/$h/go"
 }
+start_resolver() { # start_resolver PID of the switch; dnsmasq returns when it listens, and ends with the switch
+  touch "$LAB_DATA/sw/names"
+  (enter_cgroup sw; exec nsenter -t "$1" -m -u -i -n -p -- dnsmasq --conf-file=/dev/null --no-resolv --no-hosts --address='/#/' \
+    --addn-hosts="$LAB_DATA/sw/names" --local-ttl=5 --bind-interfaces --listen-address="$LAB_NET.1" --user=root \
+    --pid-file=/run/resolver.pid --log-facility="$LAB_DATA/sw/resolver.log") </dev/null 9>&-; }
 answers() { # answers H: as a host's service manager does, it starts an engine again that ended by itself
   local p; ping_engine "$1" && return
   if [[ -e $RUN/$1/engine.pid ]] && ! engine_pid "$1" >/dev/null && p=$(pid_of "$1"); then sleep 1; run_engine "$1" "$p"; fi
@@ -159,7 +206,9 @@ off() { # off H: SIGKILL the host's init; the kernel ends the whole pid namespac
   thaw1 "$1"; while [[ -d /proc/$p && -n $(starttime "$p" || true) ]]; do (( SECONDS - t0 < 20 )) || die "$1 (pid $p) does not end"; sleep 0.01; done
   rm -f "$RUN/$1"/{pid,engine.pid,ready,go,docker.sock}; }
 thaw1() { local f=$CG/freezer/$LAB_NAME/$1/freezer.state; if [[ -f $f ]]; then echo THAWED >"$f"; fi; }
-unplug() { swip link set "p-$1" down 2>/dev/null || true; }
+cables() { echo "p-$1" ${LAB_SECOND_NET:+"q-$1"}; }
+unplug() { local c; for c in $(cables "$1"); do swip link set "$c" down 2>/dev/null || true; done; }
+remove_cables() { local c; for c in $(cables "$1"); do swip link del "$c" 2>/dev/null || true; done; }
 engine_pid() { # outer pid of the engine: the process of the host's own group that has the noted pid inside
   local q in; in=$(cat "$RUN/$1/engine.pid" 2>/dev/null) || return 1
   for q in $(cat "$CG/memory/$LAB_NAME/$1/cgroup.procs" 2>/dev/null); do
@@ -168,7 +217,7 @@ engine_pid() { # outer pid of the engine: the process of the host's own group th
 c_up() {
   [[ ${1:-} =~ ^[0-9]+$ ]] && (( $1 >= 1 && $1 <= 240 )) || die "usage: lab up N"
   [[ $EUID == 0 ]] || die "must be root"
-  local b i hs=(); for b in unshare nsenter ip curl flock awk; do command -v $b >/dev/null || die "missing: $b"; done
+  local b i hs=(); for b in unshare nsenter ip curl flock awk dnsmasq; do command -v $b >/dev/null || die "missing: $b"; done
   [[ -n ${LAB_NO_ENGINE:-}${LAB_ENGINE:-} ]] || command -v dockerd >/dev/null || die "missing: dockerd"
   lock; boot sw; for ((i = 1; i <= $1; i++)); do hs+=("h$i"); boot "h$i"; done; weigh "$1"
   wait_engines "${hs[@]}"; }
@@ -187,11 +236,11 @@ c_exec() {
   trap - ERR; exec nsenter -t "$p" -m -u -i -n -p --wd=/ -- "$@"; }
 c_all() { local h r=0; for h in $(live_hosts); do "$SELF" exec "$h" "$@" 2>&1 | sed "s/^/$h: /" || r=1; done; return $r; }
 c_kill()  { lock; local h; for h; do idx "$h" >/dev/null; need "$h" >/dev/null; unplug "$h"; done
-            for h; do off "$h"; swip link del "p-$h" 2>/dev/null || true; drop_cgroup "$h"; done; }
+            for h; do off "$h"; remove_cables "$h"; drop_cgroup "$h"; done; }
 c_crash() { lock; local h p; for h; do need "$h" >/dev/null; p=$(engine_pid "$h") || die "no dockerd in $h"; kill -KILL "$p"; done; }
 c_stop()  { lock; local h p; for h; do need "$h" >/dev/null; thaw1 "$h"
               if p=$(engine_pid "$h"); then kill -TERM "$p"; until_ 60 "dockerd of $h to stop" test ! -d "/proc/$p"; fi
-              off "$h"; swip link del "p-$h" 2>/dev/null || true; drop_cgroup "$h"; done; }
+              off "$h"; remove_cables "$h"; drop_cgroup "$h"; done; }
 c_start() { lock; local h p; need sw >/dev/null
   for h; do idx "$h" >/dev/null; [[ -d $LAB_DATA/$h ]] || die "no such host: $h (lab up N makes hosts)"
     if ! p=$(pid_of "$h"); then boot "$h"
@@ -200,6 +249,14 @@ c_start() { lock; local h p; need sw >/dev/null
 c_freeze() { local h f; for h; do need "$h" >/dev/null; f=$CG/freezer/$LAB_NAME/$h/freezer.state; echo FROZEN >"$f"
              until_ 10 "$h to freeze" grep -q FROZEN "$f"; done; }
 c_thaw()   { local h; for h; do need "$h" >/dev/null; thaw1 "$h"; done; }
+c_name() { lock; local name=${1:?usage: lab name NAME [ADDRESS...]} f=$LAB_DATA/sw/names address p; shift; p=$(need sw)
+  { awk -v name="$name" '$2 != name' "$f"; for address; do echo "$address $name"; done; } >"$f.new"; mv "$f.new" "$f"
+  nsenter -t "$p" -m -p sh -c 'kill -HUP "$(cat /run/resolver.pid)"'; }
+c_allow() { local port=${1:?usage: lab allow PORT[/udp] [H...]} h; shift; (( $# )) || set -- $(live_hosts)
+  [[ $port == */* ]] || port=$port/tcp
+  for h; do echo "$port" >>"$LAB_DATA/$h/allowed-ports"; done; c_firewall "$@"; }
+c_firewall() { lock; local h p; (( $# )) || set -- $(live_hosts)
+  for h; do p=$(need "$h"); nsenter -t "$p" -n "$SELF" __firewall "$h"; done; }
 c_partition() { (( $# )) || die "usage: lab partition H..."
   lock; local h n=1; for h; do need "$h" >/dev/null; done
   while swip link show "br$n" >/dev/null 2>&1; do n=$((n+1)); done
@@ -214,7 +271,7 @@ heal_raw() { local cuts; cuts=$(nsenter -t "$1" -n iptables -w -t raw -S PREROUT
   [[ $cuts != *-A* ]] || nsenter -t "$1" -n iptables -w -t raw -F PREROUTING; }
 c_heal() { lock; local h p b; (( $# )) || { set -- $(live_hosts); }
   for h; do p=$(need "$h"); swip link set "p-$h" master br0; heal_raw "$p"; done
-  for b in $(swip -br link show type bridge | awk '$1!="br0"{print $1}'); do
+  for b in $(swip -br link show type bridge | awk '$1~/^br[1-9]/{print $1}'); do
     [[ -n $(swip -br link show master "$b") ]] || swip link del "$b"; done; }
 rss() { awk '/^VmRSS/{print $2}' "/proc/$1/status" 2>/dev/null || true; } # a process may end meanwhile
 c_ls() { # memory: RSS of the host's own processes by kind (containers are in groups of their own and not counted)
@@ -269,8 +326,8 @@ c_env() { need "${1:?usage: lab env H}" >/dev/null; echo "export DOCKER_HOST=uni
 
 cmd=${1:-help}; (( $# )) && shift
 case $cmd in
-  __host) as_host "$@";;  __engine) as_engine "$@"; disown -a;;
-  up|down|ls|exec|all|image|busybox|partition|cut|heal|kill|crash|stop|freeze|thaw|start|log|env) "c_$cmd" "$@";;
+  __host) as_host "$@";;  __engine) as_engine "$@"; disown -a;;  __firewall) load_firewall "$@";;
+  up|down|ls|exec|all|image|busybox|name|allow|firewall|partition|cut|heal|kill|crash|stop|freeze|thaw|start|log|env) "c_$cmd" "$@";;
   help|-h|--help) sed -n '2,/^set /{/^#/s/^# \{0,1\}//p}' "$SELF";;
   *) die "unknown command: $cmd (lab help)";;
 esac

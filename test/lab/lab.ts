@@ -31,9 +31,17 @@ export interface Output {
 export function labMissing(): string | undefined {
   if (process.getuid?.() !== 0) return 'the lab needs root';
   const paths = `${process.env.PATH}:/usr/sbin:/sbin`.split(':');
-  const missing = ['dockerd', 'unshare', 'nsenter', 'ip', 'busybox', 'nft', 'iptables', 'curl'].filter(
-    (program) => !paths.some((folder) => existsSync(join(folder, program))),
-  );
+  const missing = [
+    'dockerd',
+    'unshare',
+    'nsenter',
+    'ip',
+    'busybox',
+    'nft',
+    'iptables',
+    'curl',
+    'dnsmasq',
+  ].filter((program) => !paths.some((folder) => existsSync(join(folder, program))));
   return missing.length > 0 ? `the lab needs ${missing.join(', ')}` : undefined;
 }
 
@@ -71,6 +79,8 @@ export interface ShoaldOptions {
 export class LabHost {
   readonly name: string;
   readonly address: string;
+  /** The address of eth1, which hosts have with LAB_SECOND_NET. */
+  readonly secondAddress: string | undefined;
   /** The checkout from which the host runs shoald and shoal. */
   release = repositoryRoot;
   readonly #lab: Lab;
@@ -79,7 +89,9 @@ export class LabHost {
   constructor(lab: Lab, number: number) {
     this.#lab = lab;
     this.name = `h${number}`;
-    this.address = `10.77.0.${10 + number}`;
+    const { LAB_NET, LAB_SECOND_NET } = lab.environment;
+    this.address = `${LAB_NET || '10.77.0'}.${10 + number}`;
+    this.secondAddress = LAB_SECOND_NET ? `${LAB_SECOND_NET}.${10 + number}` : undefined;
   }
 
   get dockerSocket(): string {
@@ -298,6 +310,16 @@ export class Lab {
   /** Runs one of lab.sh's commands. */
   script(...args: string[]): Promise<Output> {
     return run(script, args, { env: this.environment, maxBuffer: 64 * 1024 * 1024, timeout: 180_000 });
+  }
+
+  /** Opens ports such as `9443` or `5000/udp` in the firewall of every host, where the docs tell users to do so. */
+  async allow(...ports: (number | string)[]): Promise<void> {
+    for (const port of ports) await this.script('allow', String(port));
+  }
+
+  /** Sets what the hosts' resolver answers for `name`. Without addresses it answers NXDOMAIN again. */
+  async setName(name: string, ...addresses: string[]): Promise<void> {
+    await this.script('name', name, ...addresses);
   }
 
   /** Ends all processes of the lab and removes it. */

@@ -21,6 +21,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/docker/docker-cli': { seconds: 40, feature: 'the stock docker command' },
   'lab/docker/docker-flags': { seconds: 78 },
   'lab/docker/engine': { seconds: 30, hasTwoEngines: true },
+  'lab/hosts/real-programs': { seconds: 60, hasTwoEngines: true },
   'lab/maintenance/cleanup': { seconds: 40, hasTwoEngines: true },
   'lab/maintenance/doctor': { seconds: 90 },
   'lab/monitoring/alerts': { seconds: 150 },

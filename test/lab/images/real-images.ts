@@ -1,0 +1,30 @@
+/**
+ * Real programs as images, which build.sh makes out of Debian's packages. Every image also has busybox.
+ *
+ * - postgres: port 5432, trusts the user postgres from everywhere, data in /var/lib/postgresql/data; has psql and pg_isready.
+ * - nginx: port 80, answers with its host name; /etc/nginx/conf.d/default.conf is the place for another server.
+ * - redis: port 6379, data in /data; has redis-cli.
+ * - glibc-client, musl-client: `resolve NAME` prints the addresses from getaddrinfo, and `resolve NAME COUNT` the median
+ *   latency in microseconds. glibc-client also has kdig.
+ */
+import { execFile } from 'node:child_process';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { repositoryRoot } from '../lab.ts';
+
+export type RealImageName = 'postgres' | 'nginx' | 'redis' | 'glibc-client' | 'musl-client';
+
+async function build(name: string): Promise<string> {
+  const { stdout } = await promisify(execFile)(join(repositoryRoot, 'test/lab/images/build.sh'), [name]);
+  return stdout.trim();
+}
+
+/** The path of a docker-archive with the tag `<name>:lab`, for `lab.script('image', 'nginx:lab', path)`. */
+export function realImage(name: RealImageName): Promise<string> {
+  return build(name);
+}
+
+/** The directory into which the packages docker-registry and apache2-utils are unpacked. */
+export function registryPackages(): Promise<string> {
+  return build('registry');
+}
