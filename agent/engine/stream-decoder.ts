@@ -3,6 +3,8 @@ import type { EngineLogLine } from './engine.ts';
 
 const headerBytes = 8;
 const newline = 0x0a;
+const space = 0x20;
+const partBytes = 16 * 1024;
 const longestLineBytes = 1024 * 1024;
 
 /** The parsed lines of a stream of JSON lines. A last line without a line break counts; blank ones do not. */
@@ -33,45 +35,62 @@ export async function* frames(
   }
 }
 
-async function* plain(
-  source: AsyncIterable<Uint8Array>,
-): AsyncGenerator<{ stream: EngineLogLine['stream']; data: Buffer }> {
-  for await (const chunk of source) yield { stream: 'stdout', data: Buffer.from(chunk) };
-}
-
 /**
- * The lines of a log stream that was requested with timestamps; a terminal's output is not multiplexed.
- * `hasDetails`: it was requested with details, too. Data keeps its line break, as Docker's log messages do.
+ * The messages of a log stream that was requested with timestamps. `hasDetails`: it was requested with details, too.
+ * A message is a line with its line break, or a part of a long line: the engine stores 16 KiB at a time, and puts the
+ * time and the details before each part.
  */
 export async function* logLines(
   source: AsyncIterable<Uint8Array>,
   { isTerminal, hasDetails }: { readonly isTerminal: boolean; readonly hasDetails: boolean },
 ): AsyncGenerator<EngineLogLine> {
-  const rest: Record<EngineLogLine['stream'], Buffer> = { stdout: Buffer.alloc(0), stderr: Buffer.alloc(0) };
-  for await (const { stream, data } of isTerminal ? plain(source) : frames(source)) {
-    let bytes = rest[stream].length === 0 ? data : Buffer.concat([rest[stream], data]);
-    for (let at = bytes.indexOf(newline); at !== -1; at = bytes.indexOf(newline)) {
-      yield lineOf(stream, bytes.subarray(0, at + 1), hasDetails);
-      bytes = bytes.subarray(at + 1);
-    }
-    if (bytes.length > longestLineBytes) {
-      yield lineOf(stream, bytes, hasDetails);
-      bytes = Buffer.alloc(0);
-    }
-    rest[stream] = bytes;
-  }
-  for (const stream of ['stdout', 'stderr'] as const) {
-    if (rest[stream].length > 0) yield lineOf(stream, rest[stream], hasDetails);
+  if (isTerminal) {
+    for await (const message of terminalMessages(source, hasDetails))
+      yield lineOf('stdout', message, hasDetails);
+  } else {
+    for await (const { stream, data } of frames(source)) yield lineOf(stream, data, hasDetails);
   }
 }
 
+/** The output of a terminal has no frames, so the ends of its messages have to be found. */
+async function* terminalMessages(
+  source: AsyncIterable<Uint8Array>,
+  hasDetails: boolean,
+): AsyncGenerator<Buffer> {
+  let rest: Buffer = Buffer.alloc(0);
+  for await (const chunk of source) {
+    rest = Buffer.concat([rest, chunk]);
+    for (let end = endOfMessage(rest, hasDetails); end !== undefined; end = endOfMessage(rest, hasDetails)) {
+      yield rest.subarray(0, end);
+      rest = rest.subarray(end);
+    }
+  }
+  if (rest.length > 0) yield rest;
+}
+
+/**
+ * Where the first message in `bytes` ends; undefined when it is not complete. All parts of a line have the same time
+ * and details, so the next part begins where these are repeated.
+ */
+function endOfMessage(bytes: Buffer, hasDetails: boolean): number | undefined {
+  const lineEnd = bytes.indexOf(newline) + 1;
+  const line = lineEnd === 0 ? bytes : bytes.subarray(0, lineEnd);
+  if (line.length > partBytes) {
+    const afterTime = line.indexOf(space) + 1;
+    const prefix = line.subarray(0, hasDetails ? line.indexOf(space, afterTime) + 1 : afterTime);
+    const nextPart = prefix.length === 0 ? -1 : line.indexOf(prefix, prefix.length + partBytes);
+    if (nextPart !== -1) return nextPart;
+  }
+  return lineEnd > 0 || line.length > longestLineBytes ? line.length : undefined;
+}
+
 function lineOf(stream: EngineLogLine['stream'], bytes: Buffer, hasDetails: boolean): EngineLogLine {
-  const space = bytes.indexOf(0x20);
-  const timestamp = space > 0 ? bytes.subarray(0, space).toString('latin1') : '';
+  const timeEnd = bytes.indexOf(space);
+  const timestamp = timeEnd > 0 ? bytes.subarray(0, timeEnd).toString('latin1') : '';
   if (!/^\d{4}-\d\d-\d\dT/.test(timestamp)) return { stream, timestamp: '', data: Uint8Array.from(bytes) };
-  const data = bytes.subarray(space + 1);
+  const data = bytes.subarray(timeEnd + 1);
   if (!hasDetails) return { stream, timestamp, data: Uint8Array.from(data) };
-  const end = data.indexOf(0x20);
+  const end = data.indexOf(space);
   const attributes = attributesOf(data.subarray(0, Math.max(0, end)).toString('latin1'));
   return { stream, timestamp, attributes, data: Uint8Array.from(data.subarray(end + 1)) };
 }

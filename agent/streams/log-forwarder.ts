@@ -12,6 +12,8 @@ import { timestampOfText, type WireSubscription, type WireTask } from '../messag
 
 const retryMs = 1_000;
 const largestBatch = 200;
+/** Well below the 4 MiB that gRPC accepts in a message. */
+const largestBatchBytes = 1024 * 1024;
 
 export interface LogSources {
   readonly engine: Engine;
@@ -153,12 +155,14 @@ class Publication {
   async #readTask(task: WireTask, containerId: string, options: LogOptions): Promise<void> {
     const context = { service_id: task.service_id, node_id: this.#sources.nodeId(), task_id: task.id };
     let batch: LogMessage[] = [];
+    let batchBytes = 0;
     let sending: Promise<void> | undefined;
     // While one batch is being sent the next one is collected; a full one waits for it.
     const send = async (): Promise<void> => {
       while (batch.length > 0) {
         const messages = batch;
         batch = [];
+        batchBytes = 0;
         await this.#upload.send({ subscription_id: this.#subscription.id, messages });
       }
       sending = undefined;
@@ -166,11 +170,12 @@ class Publication {
     try {
       for await (const line of this.#sources.engine.logs(containerId, options, this.#abort.signal)) {
         batch.push({ context, ...logMessage(line) });
+        batchBytes += line.data.length;
         if (sending === undefined) {
           sending = send();
           sending.catch(() => this.#abort.abort());
         }
-        if (batch.length >= largestBatch) await sending;
+        if (batch.length >= largestBatch || batchBytes >= largestBatchBytes) await sending;
       }
       await sending;
     } catch (error) {

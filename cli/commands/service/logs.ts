@@ -46,11 +46,11 @@ async function printLogs(name: string, flags: LogFlags, context: Context): Promi
   const { path, isTerminal } = await findLogs(name, context);
   if (isTerminal && !flags.raw)
     throw new UsageError('logs of a service with a terminal (--tty) can only be shown with --raw');
-  const prefix = flags.raw ? (line: string) => line : await prefixer(flags, context);
+  const prefix = flags.raw ? undefined : await prefixer(flags, context);
   const response = await client.open('GET', path, {
     stdout: 'true',
     stderr: 'true',
-    details: flags.raw ? 'false' : 'true',
+    details: flags.raw && !flags.details ? 'false' : 'true',
     follow: flags.follow ? 'true' : 'false',
     timestamps: flags.timestamps ? 'true' : 'false',
     tail: flags.tail ?? 'all',
@@ -61,9 +61,44 @@ async function printLogs(name: string, flags: LogFlags, context: Context): Promi
     for await (const chunk of response as AsyncIterable<Buffer>) process.stdout.write(chunk);
     return;
   }
-  for await (const frame of frames(response as AsyncIterable<Buffer>)) {
-    const target = frame.stream === 2 ? process.stderr : process.stdout;
-    for (const line of linesOf(frame.data)) target.write(`${prefix(line)}\n`);
+  const [stdout, stderr] = [new LineWriter(process.stdout), new LineWriter(process.stderr)];
+  try {
+    for await (const { stream, data } of frames(response as AsyncIterable<Buffer>)) {
+      if (prefix === undefined) (stream === 2 ? process.stderr : process.stdout).write(data);
+      else (stream === 2 ? stderr : stdout).write(prefix(data));
+    }
+  } finally {
+    stdout.endLine();
+    stderr.endLine();
+  }
+}
+
+/** A line, or a part of one: engines divide lines of more than 16 KiB. */
+interface Message {
+  readonly taskId: string;
+  readonly prefix: string;
+  readonly text: Buffer;
+}
+
+/** Writes lines with their prefixes. The parts of a line are joined, unless another task's line comes between. */
+class LineWriter {
+  readonly #target: NodeJS.WritableStream;
+  /** The task whose line has no line break yet. */
+  #unfinished: string | undefined;
+
+  constructor(target: NodeJS.WritableStream) {
+    this.#target = target;
+  }
+
+  write({ taskId, prefix, text }: Message): void {
+    if (this.#unfinished !== taskId) this.endLine();
+    this.#target.write(this.#unfinished === undefined ? Buffer.concat([Buffer.from(prefix), text]) : text);
+    this.#unfinished = text.at(-1) === 0x0a ? undefined : taskId;
+  }
+
+  endLine(): void {
+    if (this.#unfinished !== undefined) this.#target.write('\n');
+    this.#unfinished = undefined;
   }
 }
 
@@ -114,19 +149,14 @@ async function* frames(chunks: AsyncIterable<Buffer>): AsyncGenerator<Frame> {
   }
 }
 
-function linesOf(data: Buffer): string[] {
-  const text = data.toString('utf8');
-  return (text.endsWith('\n') ? text.slice(0, -1) : text).split('\n');
-}
-
 interface Known {
   readonly service: ReadonlyMap<string, string>;
   readonly node: ReadonlyMap<string, string>;
   readonly task: ReadonlyMap<string, ListedTask>;
 }
 
-/** Fetches the names of the ids in the lines; returns what formats a line. */
-async function prefixer(flags: LogFlags, context: Context): Promise<(line: string) => string> {
+/** Fetches the names of the ids in the lines; returns what finds a message's prefix. */
+async function prefixer(flags: LogFlags, context: Context): Promise<(data: Buffer) => Message> {
   const client = context.client();
   const [services, nodes, tasks] = await Promise.all([
     client.get<Service[]>('/services'),
@@ -139,13 +169,14 @@ async function prefixer(flags: LogFlags, context: Context): Promise<(line: strin
     task: new Map(tasks.map((one) => [one.ID, one])),
   };
   let width = 0;
-  return (line) => {
-    const read = readLine(line, flags.timestamps === true);
-    if (!read) return line;
+  return (data) => {
+    const read = readLine(data, flags.timestamps === true);
+    if (!read) return { taskId: '', prefix: '', text: data };
     const source = sourceOf(read.details, known, flags);
     // As in docker, the bars are aligned from the longest name on.
     width = Math.max(width, source.length);
-    return `${read.time}${source.padEnd(width)}    | ${restOf(read.details, flags)}${read.text}`;
+    const prefix = `${read.time}${source.padEnd(width)}    | ${restOf(read.details, flags)}`;
+    return { taskId: read.details.get(`${swarmDetail}task.id`) ?? '', prefix, text: read.text };
   };
 }
 
@@ -155,18 +186,19 @@ interface ReadLine {
   /** With a space after it, or empty. */
   readonly time: string;
   readonly details: ReadonlyMap<string, string>;
-  readonly text: string;
+  readonly text: Buffer;
 }
 
 /** With details=true a line is `[time ]key=value,key=value text`, values escaped as in a URL. */
-function readLine(line: string, hasTime: boolean): ReadLine | undefined {
-  const match = (hasTime ? /^(\S+ )(\S+) ?(.*)$/s : /^()(\S+) ?(.*)$/s).exec(line);
+function readLine(line: Buffer, hasTime: boolean): ReadLine | undefined {
+  // Latin-1 has one character for each byte, so that the text keeps its bytes.
+  const match = (hasTime ? /^(\S+ )(\S+) ?/ : /^()(\S+) ?/).exec(line.toString('latin1'));
   if (!match?.[2]?.includes(swarmDetail)) return undefined;
   const details = match[2].split(',').map((pair): [string, string] => {
     const at = pair.indexOf('=');
     return at < 0 ? [unescaped(pair), ''] : [unescaped(pair.slice(0, at)), unescaped(pair.slice(at + 1))];
   });
-  return { time: match[1]!, details: new Map(details), text: match[3]! };
+  return { time: match[1]!, details: new Map(details), text: line.subarray(match[0].length) };
 }
 
 function unescaped(text: string): string {

@@ -71,6 +71,19 @@ describe('lab: service logs', () => {
     await assert.rejects(host.shoal('service', 'logs', 'nobody'), /no such task or service: nobody/);
   });
 
+  it('prints lines of more than 16 KiB in one piece, and with --raw the same bytes as docker', async () => {
+    const script = 'head -c 40000 /dev/zero | tr "\\0" x; echo; printf last';
+    const flags = ['--network', 'host', '--restart-condition', 'none'];
+    await create(host, 'long', ...flags, 'busybox:lab', 'sh', '-c', script);
+    await waitForReason(host, 'long', /finished/);
+    const line = 'x'.repeat(40_000);
+    for (const client of ['shoal', 'docker'] as const) {
+      assert.equal((await host[client]('service', 'logs', '--raw', 'long')).stdout, `${line}\nlast`);
+    }
+    const { stdout } = await host.shoal('service', 'logs', '--no-task-ids', 'long');
+    assert.equal(stdout, `long.1@h1    | ${line}\nlong.1@h1    | last\n`);
+  });
+
   it('prints the lines of a task whose health check has not passed yet', async () => {
     const health = ['--health-cmd', 'false', '--health-start-period', '1h'];
     const program = ['busybox:lab', 'sh', '-c', 'echo waiting for the database; sleep 1000000'];
