@@ -125,7 +125,8 @@ function containerRemoved(status: AgentStatus): Action {
 /** The action for a container that ended by itself or was stopped because its health check failed. */
 function ended(container: ContainerState): Action {
   const isUnhealthy = container.health === 'unhealthy';
-  if (container.exitCode === 0 && !isUnhealthy && !container.oomKilled) {
+  // The engine also reports `oomKilled` when the kernel killed another process than the main one, which may get over it.
+  if (container.exitCode === 0 && !isUnhealthy) {
     return { kind: 'advance', state: 'complete', message: 'finished' };
   }
   return { kind: 'advance', state: 'failed', message: 'started', err: reasonOf(container) };

@@ -24,13 +24,10 @@ import { type Action, type ContainerView, type DesiredTask, nextAction } from '.
 import { ProgressReporter } from './progress-reporter.ts';
 import { filesNamedBy, planFiles, type TaskFiles, type TaskSecrets } from './secret-files.ts';
 import type { Semaphore } from './semaphore.ts';
+import { isWaiting, networkPrefix, unavailablePrefix } from './waiting-reasons.ts';
 
 const firstRetryMs = 250;
 const lastRetryMs = 5_000;
-const unavailablePrefix = 'engine unavailable: ';
-const networkPrefix = 'waiting for its network: ';
-const isWaiting = (message: string) =>
-  [unavailablePrefix, networkPrefix].some((one) => message.startsWith(one));
 /**
  * Limit of starts that are retried after restoring iptables chains; a container that publishes ports needs
  * several of them.
@@ -389,6 +386,8 @@ export class TaskController {
         this.#restoredStarts += 1;
         return;
       }
+      // The engine gives a container that could not start an exit code, such as 127 for an unknown program.
+      await this.#inspect();
       this.#advance('failed', this.#status.message, `starting container failed: ${messageOf(error)}`);
     }
   }

@@ -112,6 +112,7 @@ describe('agent: a task from its assignment to its end', () => {
       node.managers.last('t3')!.err!,
       /^starting container failed: the simulated engine cannot start/,
     );
+    assert.equal(node.managers.last('t3')!.container?.exit_code, 127);
     node.managers.assign(
       wireTask('t4', 'web:1', { spec: { container: { image: 'web:1', env: ['A={{.Nope}}'] } } }),
     );

@@ -98,6 +98,13 @@ describe('transition', () => {
       advance('failed', 'started', 'task: non-zero exit (137): OOM: the container ran out of memory'),
     ],
     [
+      'finished, although one of its processes ran out of memory',
+      'running',
+      'running',
+      exited(0, { oomKilled: true }),
+      advance('complete', 'finished'),
+    ],
+    [
       'unhealthy, with the last output',
       'running',
       'running',
