@@ -124,7 +124,7 @@ function mayImport(from: string, to: string): boolean {
 }
 
 const pureFiles = [
-  /\/maintenance\/(cleanup-rules|needed-images|port-paths)\.ts$/,
+  /\/maintenance\/(cleanup-rules|firewall-listings|needed-images|network-probe-plan|port-paths)\.ts$/,
   /^manager\/(raft\/core|model|orchestrator|scheduler|allocator|stack)\//,
   /^manager\/api\/access\/(route-rights|authentication|target-check|filtered-store)\.ts$/,
   /^manager\/leader\/(wake-queue|clock-step-detector)\.ts$/,

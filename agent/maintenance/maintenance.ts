@@ -13,7 +13,9 @@ import type { DispatcherClient, MaintenanceStream } from '../dispatcher-client.t
 import { diskUseOf } from '../engine/disk-use.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { Kernel } from '../network/kernel/kernel.ts';
+import { runProbe } from '../network/probe/probe.ts';
 import { Cleaner } from './cleaner.ts';
+import { readFirewall } from './host-firewall.ts';
 import { ProbeCounter, sendProbes } from './port-probes.ts';
 
 const retryMs = 1_000;
@@ -96,6 +98,13 @@ export class HostMaintenance {
       return {};
     }
     if (request.collect_probes && this.#counter) return { arrived_probes: await this.#counter.collect() };
+    if (request.probe_networks && dataPlane) {
+      const { probes = [] } = request.probe_networks;
+      return { network_probes: await Promise.all(probes.map((probe) => runProbe(dataPlane.kernel, probe))) };
+    }
+    if (request.read_firewall && dataPlane) {
+      return { firewall_json: JSON.stringify(await readFirewall(dataPlane.kernel)) };
+    }
     throw new ShoalError('not-supported', 'shoald on the node does not support the request: upgrade it');
   }
 

@@ -259,7 +259,7 @@ function addTrace(network: Command, context: Context): void {
   network
     .command('trace')
     .description(
-      'print, step by step, where a connection from a task to a service, or from outside to a published port, would go; nothing is sent',
+      'print, step by step, where a connection from a task to a service, or from outside to a published port, goes, and test it with a DNS query and TCP connections without payload',
     )
     .argument(
       '<task | node:port>',
@@ -305,6 +305,7 @@ function traceText({ From, To, Steps, Ways }: NetworkTrace): string {
     `${'  '.repeat(depth)}${step.Breaks ? '✘' : '·'} ${step.Node === '' ? '' : `${step.Node}: `}${step.Text}`;
   const ends = Ways.flatMap((way) => way.Ends);
   const reached = ends.filter((one) => one.Reached).length;
+  const markOf = ({ Reached, Probed }: (typeof ends)[number]) => (Reached ? (Probed ? '✔' : '?') : '✘');
   return [
     `${From} → ${To}`,
     ...Steps.map(line(1)),
@@ -312,10 +313,13 @@ function traceText({ From, To, Steps, Ways }: NetworkTrace): string {
       `  ${way.Address}`,
       ...way.Steps.map(line(2)),
       ...way.Ends.flatMap((end) => [
-        `    ${end.Reached ? '✔' : '✘'} ${end.Task || 'no task'} ${end.Address}${end.Node === '' ? '' : ` on ${end.Node}`}`,
+        `    ${markOf(end)} ${end.Task || 'no task'} ${end.Address}${end.Node === '' ? '' : ` on ${end.Node}`}`,
         ...end.Steps.map(line(3)),
       ]),
     ]),
     ends.length === 0 ? 'It ends at no task.' : `It ends at ${reached} of ${ends.length} tasks.`,
+    ...(ends.some((end) => markOf(end) === '?')
+      ? ['Paths marked ? were not tested with a connection: a firewall may still block them.']
+      : []),
   ].join('\n');
 }

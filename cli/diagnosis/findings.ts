@@ -11,7 +11,7 @@ import {
   engineUnavailableLabel,
 } from '../../proto/objects/node-labels.ts';
 import type { Service } from '../../proto/objects/objects.ts';
-import { hasCapability } from '../../proto/options/agent-capabilities.ts';
+import { type AgentCapability, hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { type ExaminedNode, type ExaminedUser, type Finding, nameOf, someOf } from './finding.ts';
 import { hostFindings, userFindings } from './host-findings.ts';
@@ -43,11 +43,21 @@ export function examine(
 
 /** Says which nodes can't check their hosts; undefined when all can. */
 export function uncheckedNote(nodes: readonly ExaminedNode[]): string | undefined {
-  const unable = nodes.filter(
-    ({ Description }) => !hasCapability(Description.Engine.Labels ?? {}, 'maintenance'),
-  );
-  if (unable.length === 0) return undefined;
-  return `UDP ports, clocks and disks are not checked on stock engines and older versions of shoald: ${someOf(unable.map(nameOf))}`;
+  const has = ({ Description }: ExaminedNode, capability: AgentCapability) =>
+    hasCapability(Description.Engine.Labels ?? {}, capability);
+  const note = (what: string, unable: readonly ExaminedNode[]) =>
+    unable.length === 0 ? [] : [`${what}: ${someOf(unable.map(nameOf))}`];
+  const notes = [
+    ...note(
+      'UDP ports, clocks and disks are not checked on stock engines and older versions of shoald',
+      nodes.filter((node) => !has(node, 'maintenance')),
+    ),
+    ...note(
+      'DNS queries and connections from tasks are not tested on nodes with shoald 0.2.0',
+      nodes.filter((node) => has(node, 'maintenance') && !has(node, 'network-probes')),
+    ),
+  ];
+  return notes.join('\n') || undefined;
 }
 
 function failureFinding(reason: string): Finding {

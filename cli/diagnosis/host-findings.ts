@@ -2,6 +2,8 @@
 import type { CheckedDisk, HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { type ExaminedNode, type ExaminedUser, type Finding, nameOf, someOf } from './finding.ts';
+import { openPortCommand } from './firewall-remedies.ts';
+import { probeFindings } from './probe-findings.ts';
 
 const dayMs = 24 * 3_600_000;
 const toleratedSkewMs = 1_000;
@@ -24,7 +26,8 @@ export function hostFindings(nodes: readonly ExaminedNode[], checks: HostChecks)
   const reference = referenceClock(checks.Hosts);
   return [
     ...rootFindings(checks),
-    ...portFindings(checks.BlockedPorts, names),
+    ...portFindings(checks, names),
+    ...probeFindings(checks, names),
     ...checks.Hosts.flatMap((host) => {
       const node = byId.get(host.NodeID);
       if (!node) return [];
@@ -45,9 +48,9 @@ function errorFindings(where: string, host: HostCheck): Finding[] {
 }
 
 /** One finding for each port of a node. */
-function portFindings(blocked: readonly PortPath[], names: ReadonlyMap<string, string>): Finding[] {
+function portFindings({ BlockedPorts, Hosts }: HostChecks, names: ReadonlyMap<string, string>): Finding[] {
   const groups = new Map<string, PortPath[]>();
-  for (const path of blocked) {
+  for (const path of BlockedPorts) {
     const key = `${path.To} ${path.Port} ${path.Protocol}`;
     groups.set(key, [...(groups.get(key) ?? []), path]);
   }
@@ -55,13 +58,13 @@ function portFindings(blocked: readonly PortPath[], names: ReadonlyMap<string, s
     const { To, Address, Port, Protocol, Use } = paths[0]!;
     const where = names.get(To) ?? To;
     const senders = someOf(paths.map(({ From }) => names.get(From) ?? From));
-    const sources = [...new Set(paths.map(({ FromAddress }) => FromAddress))].join(',');
-    const program = Address.includes(':') ? 'ip6tables' : 'iptables';
+    const sources = [...new Set(paths.map(({ FromAddress }) => FromAddress))];
+    const firewall = Hosts.find(({ NodeID }) => NodeID === To)?.Firewall;
     return {
       where,
       what: `${Port}/${Protocol} (${portUses[Use]}) at ${Address} can’t be reached from ${senders}`,
       remedy: [
-        `on ${where}: ${program} -I INPUT -p ${Protocol} --dport ${Port} -s ${sources} -j ACCEPT`,
+        `on ${where}: ${openPortCommand(firewall, paths[0]!, sources)}`,
         'allow it permanently in the firewalls of these hosts and of your provider',
       ].join('\n'),
     };

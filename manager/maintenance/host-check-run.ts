@@ -1,6 +1,5 @@
 /** One check of all hosts. In: the store, and a way to send requests to agents. Out: what was measured, not judged. */
 import type { HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
-import type { HostResponse__Output as HostResponse } from '../../proto/generated/shoal/v1/HostResponse.ts';
 import type { PortProbe } from '../../proto/generated/shoal/v1/PortProbe.ts';
 import type { HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
@@ -12,11 +11,10 @@ import type { Clock } from '../../proto/runtime/runtime.ts';
 import { backdateMs } from '../ca/root.ts';
 import { cleanupPolicyOf } from '../model/cluster-settings.ts';
 import type { View } from '../model/view.ts';
+import { type AskHost, NetworkCheckRun } from './network-check-run.ts';
 import { portPaths } from './port-paths.ts';
 
 const nodesAtATime = 200;
-
-export type AskHost = (nodeId: NodeId, request: HostRequest) => Promise<HostResponse>;
 
 export class HostCheckRun {
   readonly #store: View;
@@ -41,17 +39,26 @@ export class HostCheckRun {
         hosts.set(id, await this.#read(id));
       },
     );
-    const BlockedPorts = await this.#blocked(portPaths(this.#store, testers));
-    const { Spec, TLSInfo } = this.#store.cluster()!;
+    const networks = new NetworkCheckRun(this.#store, this.#clock, this.#ask, (ids, work) =>
+      this.#onEach(ids, work),
+    );
+    const [BlockedPorts, FailedProbes] = await Promise.all([
+      this.#blocked(portPaths(this.#store, testers)),
+      networks.run(testers),
+    ]);
+    const { Spec, TLSInfo, DataPathPort } = this.#store.cluster()!;
     return {
       NowMs: this.#clock.now(),
       RootExpiresMs: Date.parse(readCertificates(TLSInfo.TrustRoot)[0]!.validTo),
       HasCleanupPolicy: Object.values(cleanupPolicyOf(Spec)).some(Boolean),
       Hosts: nodes.map(({ ID, Private }) => ({
         ...(hosts.get(ID) ?? { NodeID: ID, Certificate: lifetimeOf(Private.Certificate?.Pem) }),
+        ...networks.resultOf(ID),
         Error: this.#errors.get(ID),
       })),
       BlockedPorts,
+      DataPathPort,
+      FailedProbes,
     };
   }
 

@@ -8,6 +8,9 @@ export interface HostChecks {
   readonly HasCleanupPolicy: boolean;
   readonly Hosts: readonly HostCheck[];
   readonly BlockedPorts: readonly PortPath[];
+  /** This and the next field are absent when the leader runs 0.2.0. */
+  readonly DataPathPort?: number;
+  readonly FailedProbes?: readonly FailedProbe[];
 }
 
 export interface HostCheck {
@@ -18,6 +21,11 @@ export interface HostCheck {
   readonly Clock?: { readonly AheadMs: number; readonly WithinMs: number };
   readonly Disks?: readonly CheckedDisk[];
   readonly Certificate?: { readonly IssuedMs: number; readonly ExpiresMs: number } | undefined;
+  readonly Firewall?: HostFirewall | undefined;
+  /** Networks with tasks on this node whose connections to the outside don't get the host's address. */
+  readonly NetworksWithoutNat?: readonly string[] | undefined;
+  /** Why a probe from a task of this node could not be sent. */
+  readonly ProbeError?: string | undefined;
 }
 
 /** Shares are from 0 to 1. */
@@ -38,4 +46,38 @@ export interface PortPath {
   readonly Port: number;
   readonly Protocol: 'tcp' | 'udp';
   readonly Use: 'cluster' | 'gossip' | 'vxlan' | 'wireguard';
+}
+
+/** A DNS query or a connection from a task that failed twice in a row. */
+export interface FailedProbe {
+  readonly Kind: 'dns' | 'virtual-address' | 'task';
+  readonly From: NodeId;
+  /** The node of the task that was not reached; for the other kinds the same as From. */
+  readonly To: NodeId;
+  readonly Network: string;
+  readonly IsEncrypted: boolean;
+  /** Of the DNS server, the service or the task. */
+  readonly Address: string;
+}
+
+/** The parts of a host's firewall that can stop the traffic of tasks. */
+export interface HostFirewall {
+  readonly HasUfw: boolean;
+  /** Present while firewalld runs. Bridges: those of the cluster's networks that are in one of its zones; HasTunnels: the WireGuard tunnels are. */
+  readonly Firewalld?: { readonly Bridges: readonly string[]; readonly HasTunnels: boolean } | undefined;
+  readonly DroppingChains: readonly DroppingChain[];
+  /** Rules of DOCKER-USER that may drop packets, as `iptables -S` prints them, and how many packets they have matched. */
+  readonly UserRules: readonly { readonly Rule: string; readonly Packets: number }[];
+  /** The source subnets that the engine's rules masquerade; absent when other rules may do that. */
+  readonly MasqueradedSubnets?: readonly string[] | undefined;
+}
+
+/** A base chain of nftables, outside of the tables of iptables and firewalld, that drops what it doesn't accept. */
+export interface DroppingChain {
+  /** Family, table and name, as in commands of nft: `inet filter input`. */
+  readonly Name: string;
+  readonly Hook: 'input' | 'forward';
+  /** Whether it has a rule that accepts packets from the bridges of networks, and from WireGuard tunnels. */
+  readonly AcceptsBridges: boolean;
+  readonly AcceptsTunnels: boolean;
 }

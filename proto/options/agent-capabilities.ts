@@ -14,12 +14,14 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `privileges`: gives containers devices, privileges, shared memory, ipc and pid modes
  * - `stop-on-isolation`: stops tasks by itself when it has been isolated from its managers
  * - `maintenance`: checks its host for `shoal doctor`, and follows the cleanup policy
+ * - `network-probes`: sends DNS queries and connections from its tasks' networks, and reads its host's firewall
  */
 export const agentCapabilities = [
   'proxy-protocol',
   'privileges',
   'stop-on-isolation',
   'maintenance',
+  'network-probes',
 ] as const;
 export type AgentCapability = (typeof agentCapabilities)[number];
 

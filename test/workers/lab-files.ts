@@ -22,6 +22,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/docker/docker-flags': { seconds: 78 },
   'lab/docker/engine': { seconds: 30, hasTwoEngines: true },
   'lab/hosts/real-programs': { seconds: 60, hasTwoEngines: true },
+  'lab/hosts/firewall-diagnosis': { seconds: 120 },
   'lab/maintenance/cleanup': { seconds: 40, hasTwoEngines: true },
   'lab/maintenance/doctor': { seconds: 90 },
   'lab/monitoring/alerts': { seconds: 150 },

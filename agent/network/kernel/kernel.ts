@@ -20,6 +20,7 @@ export type Tool =
   | 'wireguard-go'
   | 'conntrack'
   | 'modprobe'
+  | 'nsenter'
   | 'sh';
 
 export interface KernelOptions {

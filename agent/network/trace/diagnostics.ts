@@ -1,6 +1,6 @@
 /**
- * Answers the managers' diagnostic queries from the node's desired and actual state, without changing
- * anything. In: a query. Out: its answer, or an error in words.
+ * Answers the managers' diagnostic queries from the node's desired and actual state or with a probe,
+ * without changing anything. In: a query. Out: its answer, or an error in words.
  */
 import type { ArrivalQuestion } from '../../../proto/generated/shoal/v1/ArrivalQuestion.ts';
 import type { EndpointsAnswer } from '../../../proto/generated/shoal/v1/EndpointsAnswer.ts';
@@ -8,6 +8,7 @@ import type { EndpointsQuestion } from '../../../proto/generated/shoal/v1/Endpoi
 import type { TraceQuestion } from '../../../proto/generated/shoal/v1/TraceQuestion.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Kernel } from '../kernel/kernel.ts';
+import { runProbe } from '../probe/probe.ts';
 import { proxiedPortsOfMesh, proxyDifference } from '../proxy/proxied-ports.ts';
 import { describeOperation, planDataPlane } from '../reconcile-plan.ts';
 import { arrivalAt, networkFiles } from './arrival-trace.ts';
@@ -24,6 +25,7 @@ export async function answerQuery(
 ): Promise<EndpointsAnswer> {
   const question_id = question.id ?? '';
   try {
+    if (question.probe) return { question_id, probe: await runProbe(kernel, question.probe) };
     const context = await look();
     const { revision } = context.desired;
     return { question_id, revision, ...(await answerFrom(question, context, kernel)) };

@@ -1,7 +1,7 @@
 /**
  * /tasks/{id}/trace and /nodes/{id}/trace: the path of a connection from a task, or from outside, step by step. In:
  * the store, and diagnostic queries to the node where the connection starts and to those of the tasks where it may
- * end. Nothing is sent to any task.
+ * end. A real DNS query and real connections then test what these report (trace-probes.ts).
  */
 import { Router } from 'express';
 import type { TraceStep as WireStep } from '../../../proto/generated/shoal/v1/TraceStep.ts';
@@ -17,38 +17,11 @@ import { reasonOf } from '../../model/task-reason.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost, DataPlanes } from '../api-host.ts';
 import { lookupNode, lookupTask } from '../http/lookup.ts';
-import { looseFlag, managedCluster, pathOf, query } from '../http/request.ts';
+import { looseFlag, managedCluster, pathOf, query, scopeOf } from '../http/request.ts';
+import { probeFromOutside, probeFromTask } from './trace/trace-probes.ts';
+import { type NetworkTrace, nameOf, outcomeOf, type TraceEnd, type TraceStep } from './trace/trace-result.ts';
 
-export interface TraceStep {
-  /** The host's name. */
-  readonly Node: string;
-  readonly Text: string;
-  /** The connection ends at this step. */
-  readonly Breaks: boolean;
-}
-
-/** A task where the connection may end. */
-interface TraceEnd {
-  readonly Task: string;
-  readonly Node: string;
-  readonly Address: string;
-  readonly Steps: readonly TraceStep[];
-  readonly Reached: boolean;
-}
-
-export interface NetworkTrace {
-  readonly From: string;
-  readonly To: string;
-  readonly Steps: readonly TraceStep[];
-  /** One for each address of the name. */
-  readonly Ways: readonly {
-    readonly Address: string;
-    readonly Steps: readonly TraceStep[];
-    readonly Ends: readonly TraceEnd[];
-  }[];
-  /** Whether every path, none, or only some reach a task. */
-  readonly Outcome: 'reached' | 'broken' | 'partly';
-}
+export type { NetworkTrace, TraceStep };
 
 /** The target of a connection, with the name as the task would look it up. */
 interface TraceTo {
@@ -77,13 +50,18 @@ export function networkTraceRoutes(host: ApiHost): Router {
     const { store, dataPlanes } = await managedCluster(host, request);
     const task = lookupTask(store, pathOf(request, 'id'));
     const to = readTraceTo(query(request, 'to'), looseFlag(request, 'ipv6'));
-    response.json(await traceOf(store, dataPlanes, task, to, host.clock.now()));
+    const trace = await traceOf(store, dataPlanes, task, to, host.clock.now());
+    const { caller } = scopeOf(request);
+    response.json(await probeFromTask({ view: store, dataPlanes, caller }, trace, task, to));
   });
   routes.get('/nodes/:id/trace', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const node = lookupNode(cluster, pathOf(request, 'id'));
     const to = readTracePort(query(request, 'port'), looseFlag(request, 'ipv6'));
-    response.json(await publishedTraceOf(cluster.store, cluster.dataPlanes, node, to));
+    const { store: view, dataPlanes } = cluster;
+    const trace = await publishedTraceOf(view, dataPlanes, node, to);
+    const { caller } = scopeOf(request);
+    response.json(await probeFromOutside({ view, dataPlanes, caller }, trace, node, to));
   });
   return routes;
 }
@@ -245,14 +223,8 @@ function targetEnd(
     Address: target.address ?? '',
     Steps,
     Reached: !Steps.some(({ Breaks }) => Breaks),
+    Probed: false,
   };
-}
-
-function outcomeOf(ways: NetworkTrace['Ways']): NetworkTrace['Outcome'] {
-  const ends = ways.flatMap(({ Ends }) => Ends);
-  const reached = ends.filter(({ Reached }) => Reached).length;
-  if (reached === 0) return 'broken';
-  return reached === ends.length && ways.every(({ Ends }) => Ends.length > 0) ? 'reached' : 'partly';
 }
 
 /** Explanations from the store: networks that are not shared, published ports, problems that the node reported. */
@@ -298,10 +270,6 @@ function publishedPortHints(service: Service, { port, protocol }: TraceTo): stri
 
 function stepAt(node: ClusterNode, { text, breaks }: WireStep): TraceStep {
   return { Node: nameOf(node), Text: text ?? '', Breaks: breaks === true };
-}
-
-function nameOf(node: ClusterNode): string {
-  return node.Description.Hostname || node.ID;
 }
 
 function nameOfTask(view: View, task: Task): string {

@@ -13,6 +13,7 @@ import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { TestApi, testNode, testTask } from '../host.ts';
 
 describe('api: a trace', () => {
+  const tooOld = 'node h1 needs shoald 0.3.0 or newer for probes';
   let api: TestApi;
   let asked: [string, EndpointsQuestion][];
   let client: Task;
@@ -106,7 +107,14 @@ describe('api: a trace', () => {
         },
       ],
     ]);
-    assert.deepEqual(linesOf(answer), ['h1 named', 'h1 sent on', 'h1 goes', 'h2 listens', 'h1 ✘ goes']);
+    assert.deepEqual(linesOf(answer), [
+      'h1 named',
+      `h1 nothing was sent: ${tooOld}`,
+      'h1 sent on',
+      'h1 goes',
+      'h2 listens',
+      'h1 ✘ goes',
+    ]);
     assert.deepEqual([answer.From, answer.To, answer.Outcome], ['client.1', 'web:80/tcp', 'partly']);
     assert.deepEqual(
       answer.Ways[0]?.Ends.map(({ Task: name, Node, Reached }) => [name, Node, Reached]),
@@ -176,7 +184,14 @@ describe('api: a trace', () => {
       ],
     ]);
     assert.deepEqual([answer.From, answer.To, answer.Outcome], ['outside', 'h1:8080/tcp', 'partly']);
-    assert.deepEqual(linesOf(answer), ['h1 named', 'h1 sent on', 'h1 goes', 'h2 listens', 'h1 ✘ goes']);
+    assert.deepEqual(linesOf(answer), [
+      'h1 named',
+      `h1 not every connection was made: ${tooOld}`,
+      'h1 sent on',
+      'h1 goes',
+      'h2 listens',
+      'h1 ✘ goes',
+    ]);
     const Problems = [
       { ServiceID: web.ServiceID, Message: 'port 8080/tcp is held', Since: '' },
       { ServiceID: client.ServiceID, Message: 'not of it', Since: '' },

@@ -1,0 +1,107 @@
+/** Finds what can stop the traffic of tasks in the listings of iptables and nftables. Pure. */
+import type { DroppingChain, HostFirewall } from '../../proto/objects/host-checks.ts';
+
+export interface FirewallListings {
+  /** `iptables -S -v`. */
+  readonly filter: string;
+  /** `iptables -t nat -S`; undefined when it can't be read. */
+  readonly nat: string | undefined;
+  /** `nft list table` by family and name. */
+  readonly tables: ReadonlyMap<string, string>;
+}
+
+const maxTables = 32;
+const maxUserRules = 200;
+const firewalldTable = 'inet firewalld';
+/** The engine's own tables, when it uses nftables. */
+const engineTable = / docker-bridges$/;
+/** The tables of iptables have chains with these names. */
+const iptablesChain = /^(INPUT|FORWARD|POSTROUTING)$/;
+const dropsAll = /^(counter packets \d+ bytes \d+ |log( prefix "[^"]*")?( level \w+)? )*(drop|reject)\b/;
+
+/** The tables in the output of `nft list tables` that are not Shoal's and see IP packets. */
+export function foreignTables(listing: string): string[] {
+  return [...listing.matchAll(/^table ((?:inet|ip6?) [\w.-]+)$/gm)]
+    .map(([, table = '']) => table)
+    .filter((table) => !/ shoal(_\w+)?$/.test(table))
+    .slice(0, maxTables);
+}
+
+export function firewallOf(listings: FirewallListings): HostFirewall {
+  const { filter, tables } = listings;
+  const firewalld = tables.get(firewalldTable);
+  return {
+    // The chains of ufw stay after `ufw disable`, but they are empty.
+    HasUfw: /^-A ufw-before-input /m.test(filter),
+    Firewalld: firewalld?.includes('hook input')
+      ? {
+          Bridges: [...new Set(firewalld.match(/(?<=")shoal[\d*]+(?=")/g))],
+          HasTunnels: firewalld.includes('"shwg'),
+        }
+      : undefined,
+    DroppingChains: [...tables]
+      .filter(([table]) => table !== firewalldTable && !engineTable.test(table))
+      .flatMap(([table, listing]) => droppingChains(table, listing)),
+    UserRules: userRules(filter),
+    MasqueradedSubnets: masqueradedSubnets(listings),
+  };
+}
+
+function chainsOf(listing: string): { name: string; lines: string[] }[] {
+  return [...listing.matchAll(/^\tchain ([\w.-]+) \{\n([\s\S]*?)^\t\}/gm)].map(
+    ([, name = '', body = '']) => ({
+      name,
+      lines: body
+        .trim()
+        .split('\n')
+        .map((line) => line.trim()),
+    }),
+  );
+}
+
+function droppingChains(table: string, listing: string): DroppingChain[] {
+  return chainsOf(listing).flatMap(({ name, lines }): DroppingChain[] => {
+    const head = lines.find((line) => line.startsWith('type filter hook ')) ?? '';
+    const Hook = (['input', 'forward'] as const).find((hook) => head.includes(` hook ${hook} `));
+    if (Hook === undefined || iptablesChain.test(name)) return [];
+    if (!head.includes('policy drop') && !dropsAll.test(lines.at(-1) ?? '')) return [];
+    const accepts = (pattern: RegExp) => lines.some((line) => pattern.test(line) && /\baccept\b/.test(line));
+    return [
+      {
+        Name: `${table} ${name}`,
+        Hook,
+        // A rule for port 53 does not help: the query has another port when it reaches the chain.
+        AcceptsBridges: accepts(/^(?!.*dport 53 ).*iifname .*"shoal\*"/),
+        AcceptsTunnels: accepts(/iifname .*"shwg\*"/),
+      },
+    ];
+  });
+}
+
+/** A jump to a chain of the administrator may drop packets too. */
+function userRules(filter: string): HostFirewall['UserRules'] {
+  const counters = / -c (\d+) \d+/;
+  return filter
+    .split('\n')
+    .filter((line) => /^-A DOCKER-USER .*-[jg] (?!(RETURN|ACCEPT|LOG)( |$))/.test(line))
+    .slice(0, maxUserRules)
+    .map((line) => ({ Rule: line.replace(counters, ''), Packets: Number(counters.exec(line)?.[1] ?? 0) }));
+}
+
+function masqueradedSubnets({ nat, tables }: FirewallListings): string[] | undefined {
+  if (nat === undefined) return undefined;
+  const hasNativeNat = [...tables].some(
+    ([table, listing]) =>
+      engineTable.test(table) ||
+      // The tables of iptables are judged by its own listing.
+      (!table.startsWith('ip6 ') &&
+        !(table === 'ip nat' && chainsOf(listing).some(({ name }) => iptablesChain.test(name))) &&
+        /\b(masquerade|snat)\b/.test(listing)),
+  );
+  // Rules for one address, or for an address type, are the engine's for published ports.
+  const rules = nat
+    .split('\n')
+    .filter((line) => / -j (MASQUERADE|SNAT)\b/.test(line) && !/ -s \S+\/32 | --src-type LOCAL /.test(line));
+  const subnets = rules.flatMap((rule) => /^-A POSTROUTING -s (\S+) ! -o \S+ -j /.exec(rule)?.[1] ?? []);
+  return hasNativeNat || subnets.length < rules.length ? undefined : subnets;
+}

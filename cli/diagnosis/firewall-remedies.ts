@@ -1,0 +1,118 @@
+/** Which part of a host's firewall explains a failure, and the command that opens it. Pure. */
+import { dnsServerPort } from '../../agent/network/desired-state.ts';
+import type { DroppingChain, FailedProbe, HostFirewall, PortPath } from '../../proto/objects/host-checks.ts';
+
+export interface Cause {
+  /** Completes "because …". */
+  readonly reason: string;
+  readonly command: string;
+  /** How to keep the command's effect after a reboot. */
+  readonly permanently?: string;
+}
+
+const inNftablesConf = 'add the same to /etc/nftables.conf, so that it survives a reboot';
+
+/** The command that lets `sources` reach a port of the host, for the firewall that the host has. */
+export function openPortCommand(
+  firewall: HostFirewall | undefined,
+  { Address, Port, Protocol }: PortPath,
+  sources: readonly string[],
+): string {
+  const isIpv6 = Address.includes(':');
+  const family = isIpv6 ? 'ip6' : 'ip';
+  const commands = [
+    ...chainsAt(firewall, 'input', family).map((chain) =>
+      insert(chain, `${family} saddr { ${sources.join(', ')} } ${Protocol} dport ${Port} accept`),
+    ),
+    ...(firewall?.Firewalld
+      ? ['', '--permanent '].map((flag) => `firewall-cmd ${flag}--add-port=${Port}/${Protocol}`)
+      : []),
+    ...(firewall?.HasUfw
+      ? sources.map((source) => `ufw allow proto ${Protocol} from ${source} to any port ${Port}`)
+      : []),
+  ];
+  const program = isIpv6 ? 'ip6tables' : 'iptables';
+  return (
+    commands.join(' && ') ||
+    `${program} -I INPUT -p ${Protocol} --dport ${Port} -s ${sources.join(',')} -j ACCEPT`
+  );
+}
+
+/** What in the firewall of one of the two nodes can have stopped the probe. */
+export function causesOf(probe: FailedProbe, firewall: HostFirewall | undefined, vxlanPort: number): Cause[] {
+  if (!firewall) return [];
+  const isDns = probe.Kind === 'dns';
+  const isTunnelled = probe.Kind === 'task' && probe.IsEncrypted;
+  const causes = [
+    ...firewalldCauses(firewall, isTunnelled),
+    ...(isDns ? dnsCauses(firewall) : forwardCauses(firewall)),
+    ...(isTunnelled ? tunnelCauses(firewall, vxlanPort) : []),
+  ];
+  if (causes.length > 0 || !firewall.HasUfw || !isDns) return causes;
+  // shoald opens this port in iptables itself, so this helps only where its chain does not stay in place.
+  const command = `ufw allow in on shoal+ to any port ${dnsServerPort}`;
+  return [{ reason: 'ufw probably drops the queries', command }];
+}
+
+function firewalldCauses({ Firewalld }: HostFirewall, isTunnelled: boolean): Cause[] {
+  if (!Firewalld) return [];
+  if (Firewalld.Bridges.length === 0) {
+    const reason = 'firewalld was started after Docker and has the bridges of the networks in no zone';
+    return [{ reason, command: 'systemctl restart docker' }];
+  }
+  if (!isTunnelled || Firewalld.HasTunnels) return [];
+  const add = (flag: string) => `firewall-cmd ${flag}--zone=trusted --add-interface=shwg+`;
+  const reason = 'firewalld has the WireGuard tunnels in no zone';
+  return [{ reason, command: `${add('')} && ${add('--permanent ')}` }];
+}
+
+function dnsCauses(firewall: HostFirewall): Cause[] {
+  const rule = `iifname "shoal*" meta l4proto { tcp, udp } th dport ${dnsServerPort} accept`;
+  return chainsAt(firewall, 'input', 'ip')
+    .filter(({ AcceptsBridges }) => !AcceptsBridges)
+    .map((chain) => chainCause(chain, 'the queries', [rule]));
+}
+
+function tunnelCauses(firewall: HostFirewall, vxlanPort: number): Cause[] {
+  return chainsAt(firewall, 'input', 'ip6')
+    .filter(({ AcceptsTunnels }) => !AcceptsTunnels)
+    .map((chain) =>
+      chainCause(chain, 'what comes out of WireGuard', [`iifname "shwg*" udp dport ${vxlanPort} accept`]),
+    );
+}
+
+function forwardCauses(firewall: HostFirewall): Cause[] {
+  // Shoal's own table keeps the networks apart, whatever these rules accept.
+  const rules = ['iifname "shoal*" accept', 'oifname "shoal*" accept'];
+  const otherInterface = /(?<!!) -[io] (?!shoal)/;
+  return [
+    ...chainsAt(firewall, 'forward', 'ip')
+      .filter(({ AcceptsBridges }) => !AcceptsBridges)
+      .map((chain) => chainCause(chain, 'forwarded packets', rules)),
+    ...firewall.UserRules.filter(({ Rule }) => !otherInterface.test(Rule))
+      .slice(0, 1)
+      .map(({ Rule }) => ({
+        reason: `the iptables rule "${Rule}" also matches traffic within the cluster’s networks`,
+        command: 'iptables -I DOCKER-USER -i shoal+ -o shoal+ -j RETURN',
+        permanently: 'add the same to the script or file that sets the rules of DOCKER-USER',
+      })),
+  ];
+}
+
+function chainsAt(firewall: HostFirewall | undefined, hook: DroppingChain['Hook'], family: 'ip' | 'ip6') {
+  return (firewall?.DroppingChains ?? []).filter(
+    ({ Name, Hook }) => Hook === hook && ['inet', family].includes(Name.split(' ')[0] ?? ''),
+  );
+}
+
+function chainCause(chain: DroppingChain, dropped: string, rules: readonly string[]): Cause {
+  return {
+    reason: `the nftables chain "${chain.Name}" drops ${dropped}`,
+    command: rules.map((rule) => insert(chain, rule)).join(' && '),
+    permanently: inNftablesConf,
+  };
+}
+
+function insert({ Name }: DroppingChain, rule: string): string {
+  return `nft 'insert rule ${Name} ${rule}'`;
+}

@@ -1,0 +1,103 @@
+/** Judges the DNS queries and connections that were sent from tasks, and names the cause of each failure. Pure. */
+import type { FailedProbe, HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
+import type { NodeId } from '../../proto/objects/ids.ts';
+import { type Finding, someOf } from './finding.ts';
+import { type Cause, causesOf } from './firewall-remedies.ts';
+
+/** Failed probes with one cause on one node. */
+interface Group {
+  readonly nodeId: NodeId;
+  readonly cause: Cause | undefined;
+  readonly probes: FailedProbe[];
+}
+
+type NameOf = (id: NodeId) => string;
+
+export function probeFindings(checks: HostChecks, names: ReadonlyMap<string, string>): Finding[] {
+  const nameOf: NameOf = (id) => names.get(id) ?? id;
+  return [
+    ...groupsOf(checks).map((group) => groupFinding(group, nameOf)),
+    ...checks.Hosts.flatMap((host) => [
+      ...natFindings(nameOf(host.NodeID), host),
+      ...untestedFindings(nameOf(host.NodeID), host),
+    ]),
+  ];
+}
+
+function groupsOf({ FailedProbes = [], BlockedPorts, Hosts, DataPathPort = 0 }: HostChecks): Group[] {
+  const firewalls = new Map(Hosts.map(({ NodeID, Firewall }) => [NodeID, Firewall]));
+  const groups = new Map<string, Group>();
+  for (const probe of FailedProbes) {
+    // A closed port has a finding of its own.
+    if (BlockedPorts.some((path) => explains(path, probe))) continue;
+    const causes = [...new Set([probe.From, probe.To])].flatMap((nodeId) =>
+      causesOf(probe, firewalls.get(nodeId), DataPathPort).map((cause) => ({ nodeId, cause })),
+    );
+    for (const { nodeId, cause } of causes.length > 0 ? causes : [{ nodeId: probe.From, cause: undefined }]) {
+      const key = `${nodeId} ${cause?.reason ?? probe.Kind}`;
+      const group = groups.get(key) ?? { nodeId, cause, probes: [] };
+      groups.set(key, group);
+      group.probes.push(probe);
+    }
+  }
+  return [...groups.values()];
+}
+
+function explains({ From, To, Use }: PortPath, probe: FailedProbe): boolean {
+  const isBetween = [From, To].every((id) => id === probe.From || id === probe.To);
+  return isBetween && (Use === 'vxlan' || (Use === 'wireguard' && probe.IsEncrypted));
+}
+
+function groupFinding({ nodeId, cause, probes }: Group, nameOf: NameOf): Finding {
+  const where = nameOf(nodeId);
+  const symptoms = symptomsOf(nodeId, probes, nameOf).join('; ');
+  if (cause) {
+    const remedy = [`on ${where}: ${cause.command}`, ...(cause.permanently ? [cause.permanently] : [])];
+    return { where, what: `${symptoms}, because ${cause.reason}`, remedy: remedy.join('\n') };
+  }
+  const search =
+    probes[0]?.Kind === 'dns'
+      ? `on ${where}, look for errors of shoal-names, and for a rule that drops packets from the interfaces shoal*`
+      : 'on the nodes named, look for errors, and for a rule that drops forwarded packets of the interfaces shoal*';
+  const remedy = `shoal network diff ${where}\n${search}: journalctl -u shoald; nft list ruleset`;
+  return { where, what: symptoms, remedy };
+}
+
+function symptomsOf(nodeId: NodeId, probes: readonly FailedProbe[], nameOf: NameOf): string[] {
+  const list = (names: readonly string[]) => someOf([...new Set(names)].sort());
+  const symptom = (kind: FailedProbe['Kind'], words: (failed: FailedProbe[]) => string) => {
+    const failed = probes.filter(({ Kind }) => Kind === kind);
+    if (failed.length === 0) return [];
+    const networks = failed.map(({ Network }) => Network);
+    return [`${words(failed)} (network${new Set(networks).size > 1 ? 's' : ''} ${list(networks)})`];
+  };
+  const others = (failed: FailedProbe[]) =>
+    list(failed.map(({ From, To }) => nameOf(From === nodeId ? To : From)));
+  return [
+    ...symptom('dns', () => 'DNS queries of its tasks get no answer'),
+    ...symptom('virtual-address', () => 'its tasks can’t connect to virtual addresses of services'),
+    ...symptom('task', (failed) => `connections between its tasks and those on ${others(failed)} fail`),
+  ];
+}
+
+function natFindings(where: string, { NetworksWithoutNat = [] }: HostCheck): Finding[] {
+  if (NetworksWithoutNat.length === 0) return [];
+  return [
+    {
+      where,
+      what: `its tasks can’t reach addresses outside of the cluster, because the engine’s NAT rules for ${someOf(NetworksWithoutNat)} are missing, as after "systemctl restart nftables"`,
+      remedy: [
+        `on ${where}: systemctl restart docker`,
+        'to prevent it, remove "flush ruleset" from /etc/nftables.conf, and reload nftables instead of restarting it',
+      ].join('\n'),
+    },
+  ];
+}
+
+function untestedFindings(where: string, { ProbeError }: HostCheck): Finding[] {
+  if (!ProbeError) return [];
+  const remedy = /nsenter: the program is not installed/.test(ProbeError)
+    ? `on ${where}: apt-get install util-linux`
+    : 'run shoal doctor again; if shoald runs in a container, it needs --privileged and --pid host';
+  return [{ where, what: `not all networks of its tasks could be tested: ${ProbeError}`, remedy }];
+}

@@ -1,0 +1,169 @@
+/**
+ * Tests a trace with a real DNS query and real TCP connections. In: a trace from the state of the kernels. Out: the same
+ * with the results as further steps. Only addresses that the trace has found in the cluster are contacted, and only for
+ * a caller who could connect to them from a task anyway.
+ */
+import type { NetworkProbe } from '../../../../proto/generated/shoal/v1/NetworkProbe.ts';
+import type { NetworkProbeResult } from '../../../../proto/generated/shoal/v1/NetworkProbeResult.ts';
+import type { Caller } from '../../../../proto/objects/access.ts';
+import type { ClusterNode, Task } from '../../../../proto/objects/objects.ts';
+import { hasCapability } from '../../../../proto/options/agent-capabilities.ts';
+import { isShoalError, messageOf } from '../../../../proto/runtime/errors.ts';
+import { hostOf } from '../../../../proto/syntax/ip-address.ts';
+import { needsRole, refusalOfExec } from '../../../model/access/change-rights.ts';
+import { dataPlaneOf } from '../../../model/networks/data-plane.ts';
+import { isIngressPort } from '../../../model/networks/published-ports.ts';
+import type { View } from '../../../model/view.ts';
+import type { DataPlanes } from '../../api-host.ts';
+import { type Attempt, lookupStep, withAttempts, withNote } from './probe-steps.ts';
+import { type NetworkTrace, nameOf } from './trace-result.ts';
+
+/** The kernel sends a SYN three times within this time, which leaves a busy node half of the time for a query. */
+const timeoutMs = 4_000;
+const maxConnections = 256;
+const udpNote = 'no datagram was sent, because UDP has no handshake that would prove the path';
+
+export interface ProbeContext {
+  readonly view: View;
+  readonly dataPlanes: DataPlanes;
+  readonly caller: Caller;
+}
+
+interface Destination {
+  readonly port: number;
+  readonly protocol: 'tcp' | 'udp';
+  readonly isIpv6: boolean;
+}
+
+export async function probeFromTask(
+  { view, dataPlanes, caller }: ProbeContext,
+  trace: NetworkTrace,
+  task: Task,
+  { name, port, protocol, isIpv6 }: Destination & { readonly name: string },
+): Promise<NetworkTrace> {
+  const node = view.get('node', task.NodeID);
+  if (node === undefined || trace.Outcome === 'broken') return trace;
+  const untested = (reason: string) => withNote(trace, nameOf(node), `nothing was sent: ${reason}`);
+  const refusal = refusalOfExec(view, caller, task, false);
+  if (refusal !== undefined)
+    return untested(`a probe needs the right to run commands in the task: ${refusal}`);
+  const pid = task.Status.ContainerStatus?.PID ?? 0;
+  if (pid === 0) return untested('the node has not reported the task’s process');
+  // A virtual address that leads to a broken path fails by chance, which would prove nothing.
+  const virtual = trace.Ways.filter(({ Ends }) => Ends.length > 0 && Ends.every(({ Reached }) => Reached));
+  const addresses = [...new Set([...virtual.map(({ Address }) => Address), ...reachedAddresses(trace)])];
+  const targets = protocol === 'tcp' ? addresses.slice(0, maxConnections) : [];
+  const own_address = hostOf(task.NetworksAttachments?.[0]?.Addresses[0] ?? '');
+  const result = await send(dataPlanes, node, { pid, own_address, name, ipv6: isIpv6 }, targets, port);
+  if (result.error) return untested(result.error);
+  const attempts = attemptsOf(node, 'from the task', targets, port, result);
+  const Steps = [...trace.Steps, lookupStep(nameOf(node), name, trace, result)];
+  const tested = withAttempts({ ...trace, Steps }, attempts, ({ Address, Ends }) =>
+    Ends.some((end) => end.Address === Address) ? 'direct' : attempts.get(Address),
+  );
+  return protocol === 'udp' ? withNote(tested, nameOf(node), udpNote) : tested;
+}
+
+/** Connects to the published port from another node, which passes the firewall, and from the node to each task. */
+export async function probeFromOutside(
+  { view, dataPlanes, caller }: ProbeContext,
+  trace: NetworkTrace,
+  node: ClusterNode,
+  { port, protocol, isIpv6 }: Destination,
+): Promise<NetworkTrace> {
+  if (trace.Outcome === 'broken') return trace;
+  const note = (to: NetworkTrace, text: string) => withNote(to, nameOf(node), text);
+  if (protocol === 'udp') return note(trace, udpNote);
+  // These connections come from the hosts themselves, which firewalls trust more than tasks.
+  if (caller.Role !== 'admin') {
+    return note(trace, `nothing was sent: ${needsRole(caller, 'a connection from a host', 'admin')}`);
+  }
+  const published = view
+    .list('service')
+    .flatMap(({ Endpoint }) => Endpoint.Ports ?? [])
+    .find((one) => isIngressPort(one) && one.PublishedPort === port && one.Protocol === protocol);
+  const targetPort = published?.TargetPort ?? port;
+  // Tasks on nodes without a routing mesh are reached through a port of their host, which the trace does not name.
+  const hostAddresses = new Set(view.list('node').map(({ Status }) => Status.Addr));
+  const targets = reachedAddresses(trace)
+    .filter((address) => !hostAddresses.has(address))
+    .slice(0, maxConnections);
+  const address = node.Status.Addr;
+  const client =
+    view.list('node').find((other) => other.ID !== node.ID && isClientFor(other, address)) ?? node;
+  const hasFamily = address.includes(':') === isIpv6;
+  const [inside, outside] = await Promise.all([
+    send(dataPlanes, node, {}, targets, targetPort),
+    hasFamily && trace.Outcome === 'reached' ? send(dataPlanes, client, {}, [address], port) : undefined,
+  ]);
+  const origin = client === node ? 'from the node itself, which bypasses its firewall,' : 'from this host';
+  const entry = outside && attemptsOf(client, origin, [address], port, outside).get(address);
+  const tested = withAttempts(
+    trace,
+    attemptsOf(node, 'from this host', targets, targetPort, inside),
+    () => entry,
+  );
+  const error = inside.error || outside?.error;
+  if (error) return note(tested, `not every connection was made: ${error}`);
+  if (hasFamily) return tested;
+  const family = isIpv6 ? 'IPv6' : 'IPv4';
+  return note(
+    tested,
+    `the published port was not tested, because the cluster knows no ${family} address of the node`,
+  );
+}
+
+function isClientFor(node: ClusterNode, address: string): boolean {
+  const { State, Addr } = node.Status;
+  return State === 'ready' && Addr.includes(':') === address.includes(':') && whyNoProbes(node) === undefined;
+}
+
+function whyNoProbes(node: ClusterNode): string | undefined {
+  if (!hasCapability(node.Description.Engine.Labels, 'network-probes')) {
+    return `node ${nameOf(node)} needs shoald 0.3.0 or newer for probes`;
+  }
+  return dataPlaneOf(node).kind === 'vxlan'
+    ? undefined
+    : `node ${nameOf(node)} has no networks between hosts`;
+}
+
+function reachedAddresses({ Ways }: NetworkTrace): string[] {
+  return Ways.flatMap(({ Ends }) => Ends.filter(({ Reached }) => Reached).map(({ Address }) => Address));
+}
+
+async function send(
+  dataPlanes: DataPlanes,
+  node: ClusterNode,
+  from: NetworkProbe,
+  addresses: readonly string[],
+  port: number,
+): Promise<NetworkProbeResult> {
+  const error = whyNoProbes(node);
+  if (error !== undefined) return { error };
+  const probe = { ...from, targets: addresses.map((address) => ({ address, port })), timeout_ms: timeoutMs };
+  try {
+    return (
+      (await dataPlanes.ask(node.ID, { probe })).probe ?? {
+        error: 'the leader runs a version without probes',
+      }
+    );
+  } catch (failure) {
+    if (!isShoalError(failure)) throw failure;
+    return { error: messageOf(failure) };
+  }
+}
+
+function attemptsOf(
+  node: ClusterNode,
+  origin: string,
+  addresses: readonly string[],
+  port: number,
+  { connections = [] }: NetworkProbeResult,
+): Map<string, Attempt> {
+  return new Map(
+    connections.map((outcome, at) => {
+      const address = addresses[at] ?? '';
+      return [address, { node: nameOf(node), origin, address, port, outcome }];
+    }),
+  );
+}

@@ -1,0 +1,140 @@
+/**
+ * One check of the networks from inside of tasks. In: the store, and a way to send requests to agents. Out: the probes
+ * that failed twice, and what the hosts' firewalls contain. What failed once may be a task or a rule that was changing.
+ */
+import type { HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
+import type { HostResponse__Output as HostResponse } from '../../proto/generated/shoal/v1/HostResponse.ts';
+import type { NetworkProbeResult } from '../../proto/generated/shoal/v1/NetworkProbeResult.ts';
+import type { FailedProbe, HostCheck, HostFirewall } from '../../proto/objects/host-checks.ts';
+import type { NodeId } from '../../proto/objects/ids.ts';
+import type { ClusterNode } from '../../proto/objects/objects.ts';
+import { hasCapability } from '../../proto/options/agent-capabilities.ts';
+import { type Clock, delay } from '../../proto/runtime/runtime.ts';
+import { dataPlaneOf } from '../model/networks/data-plane.ts';
+import type { View } from '../model/view.ts';
+import {
+  failuresOf,
+  isServing,
+  networksWithoutNat,
+  type PlannedProbe,
+  planProbes,
+  requestOf,
+} from './network-probe-plan.ts';
+
+/** The kernel repeats a SYN after 1 s and after 3 s. */
+const firstTimeoutMs = 1_500;
+const secondTimeoutMs = 4_000;
+/** For the report of a task that has just ended, and for rules that are on their way. */
+const pauseMs = 2_000;
+/** Each probe is a process on the node. */
+const probesAtATime = 4;
+/** A node starts no further probes after this time of a round. */
+const roundMs = 15_000;
+
+export type AskHost = (nodeId: NodeId, request: HostRequest) => Promise<HostResponse>;
+/** Runs `work` for the nodes that have not failed yet, and records its errors. */
+type OnEachNode = (ids: readonly NodeId[], work: (id: NodeId) => Promise<void>) => Promise<void>;
+type Plan = ReadonlyMap<NodeId, readonly PlannedProbe[]>;
+type Results = Map<PlannedProbe, NetworkProbeResult>;
+
+export class NetworkCheckRun {
+  readonly #store: View;
+  readonly #clock: Clock;
+  readonly #ask: AskHost;
+  readonly #onEach: OnEachNode;
+  readonly #probeErrors = new Map<NodeId, string>();
+  #firewalls = new Map<NodeId, HostFirewall>();
+  #plan: Plan = new Map();
+
+  constructor(store: View, clock: Clock, ask: AskHost, onEach: OnEachNode) {
+    this.#store = store;
+    this.#clock = clock;
+    this.#ask = ask;
+    this.#onEach = onEach;
+  }
+
+  async run(nodes: readonly ClusterNode[]): Promise<FailedProbe[]> {
+    const store = this.#store;
+    const senders = nodes.filter(
+      (node) =>
+        hasCapability(node.Description.Engine.Labels, 'network-probes') && dataPlaneOf(node).kind === 'vxlan',
+    );
+    this.#plan = planProbes(store, senders);
+    const before = await this.#readFirewalls();
+    const first = await this.#round(this.#plan, firstTimeoutMs);
+    const isDoubtful = (probe: PlannedProbe) => {
+      const result = first.get(probe);
+      return result !== undefined && (Boolean(result.error) || failuresOf(store, probe, result).length > 0);
+    };
+    const again = new Map([...this.#plan].map(([id, probes]) => [id, probes.filter(isDoubtful)]));
+    if ([...again.values()].every((probes) => probes.length === 0)) {
+      this.#firewalls = withMatchesSince(before, before);
+      return [];
+    }
+    await delay(this.#clock, pauseMs);
+    const second = await this.#round(again, secondTimeoutMs);
+    this.#firewalls = withMatchesSince(before, await this.#readFirewalls());
+    return [...second].flatMap(([probe, result]) => {
+      const { task } = probe.source;
+      if (result.error && isServing(store, task)) this.#probeErrors.set(task.NodeID as NodeId, result.error);
+      const earlier = failuresOf(store, probe, first.get(probe) ?? {});
+      return failuresOf(store, probe, result).filter(({ Kind, To }) =>
+        earlier.some((one) => one.Kind === Kind && one.To === To),
+      );
+    });
+  }
+
+  /** What `run` has found out about a node besides failed probes. */
+  resultOf(id: NodeId): Pick<HostCheck, 'Firewall' | 'NetworksWithoutNat' | 'ProbeError'> {
+    const Firewall = this.#firewalls.get(id);
+    const masqueraded = Firewall?.MasqueradedSubnets;
+    const probes = (this.#plan.get(id) ?? []).filter(({ source }) => isServing(this.#store, source.task));
+    return {
+      Firewall,
+      NetworksWithoutNat: masqueraded && networksWithoutNat(probes, masqueraded),
+      ProbeError: this.#probeErrors.get(id),
+    };
+  }
+
+  async #readFirewalls(): Promise<Map<NodeId, HostFirewall>> {
+    const firewalls = new Map<NodeId, HostFirewall>();
+    await this.#onEach([...this.#plan.keys()], async (id) => {
+      const { firewall_json } = await this.#ask(id, { read_firewall: true });
+      if (firewall_json) firewalls.set(id, JSON.parse(firewall_json) as HostFirewall);
+    });
+    return firewalls;
+  }
+
+  async #round(plan: Plan, timeoutMs: number): Promise<Results> {
+    const results: Results = new Map();
+    await this.#onEach([...plan.keys()], async (id) => {
+      const probes = plan.get(id) ?? [];
+      const endMs = this.#clock.monotonicMs() + roundMs;
+      for (let at = 0; at < probes.length; at += probesAtATime) {
+        if (this.#clock.monotonicMs() > endMs) {
+          this.#probeErrors.set(id, `the time ran out after ${at} of ${probes.length} networks`);
+          return;
+        }
+        const batch = probes.slice(at, at + probesAtATime);
+        const request = { probe_networks: { probes: batch.map((probe) => requestOf(probe, timeoutMs)) } };
+        const { network_probes = [] } = await this.#ask(id, request);
+        for (const [index, result] of network_probes.entries()) results.set(batch[index]!, result);
+      }
+    });
+    return results;
+  }
+}
+
+/** The later firewalls with only those rules of DOCKER-USER that matched packets while the probes ran. */
+function withMatchesSince(
+  earlier: ReadonlyMap<NodeId, HostFirewall>,
+  later: ReadonlyMap<NodeId, HostFirewall>,
+): Map<NodeId, HostFirewall> {
+  return new Map(
+    [...later].map(([id, firewall]) => {
+      const countOf = (rule: string) => earlier.get(id)?.UserRules.find(({ Rule }) => Rule === rule)?.Packets;
+      const UserRules = firewall.UserRules.filter(({ Rule, Packets }) => Packets > (countOf(Rule) ?? 0));
+      return [id, { ...firewall, UserRules }];
+    }),
+  );
+}

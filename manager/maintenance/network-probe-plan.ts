@@ -1,0 +1,143 @@
+/** Which tasks send a DNS query and connections for `shoal doctor`, where to, and what the results mean. Pure. */
+import type { NetworkProbe } from '../../proto/generated/shoal/v1/NetworkProbe.ts';
+import type { NetworkProbeResult } from '../../proto/generated/shoal/v1/NetworkProbeResult.ts';
+import type { FailedProbe } from '../../proto/objects/host-checks.ts';
+import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
+import { type ClusterNode, encryptedOption, type Network, type Task } from '../../proto/objects/objects.ts';
+import { hostOf } from '../../proto/syntax/ip-address.ts';
+import { dataPlaneOf } from '../model/networks/data-plane.ts';
+import type { View } from '../model/view.ts';
+
+/** Each node connects to this many others on a network, so that the work grows linearly with the cluster. */
+const maxPeers = 8;
+/** A task may have a firewall of its own, so another node counts as reached when one of its tasks is. */
+const tasksPerNode = 2;
+/** The discard port. Programs hardly ever listen on it, so they see nothing, and the kernel's refusal proves the path. */
+const probePort = 9;
+
+/** A running task and its address on one network. */
+export interface Member {
+  readonly task: Task;
+  readonly address: string;
+}
+
+/** The probe of one node on one network. */
+export interface PlannedProbe {
+  readonly network: Network;
+  readonly source: Member;
+  /** Empty on the ingress network, which has no names. */
+  readonly name: string;
+  readonly virtualAddress: string | undefined;
+  readonly peers: readonly Member[];
+}
+
+/** The probes of `senders`, one for each network on which the node has a running task. */
+export function planProbes(view: View, senders: readonly ClusterNode[]): Map<NodeId, PlannedProbe[]> {
+  const plan = new Map<NodeId, PlannedProbe[]>(senders.map(({ ID }) => [ID, []]));
+  for (const [networkId, byNode] of membersOf(view)) {
+    const network = view.get('network', networkId);
+    if (network?.Spec.DriverConfiguration.Name !== 'overlay') continue;
+    const nodes = [...byNode];
+    for (const [at, [nodeId, [source]]] of nodes.entries()) {
+      const service = view.get('service', source?.task.ServiceID);
+      if (!source || !service) continue;
+      const virtual = service.Endpoint.VirtualIPs?.find(({ NetworkID }) => NetworkID === networkId);
+      const peers = Array.from(
+        { length: Math.min(maxPeers, nodes.length - 1) },
+        (_, step) => nodes[(at + step + 1) % nodes.length]![1],
+      );
+      const isIngress = network.Spec.Ingress === true;
+      plan.get(nodeId)?.push({
+        network,
+        source,
+        name: isIngress ? '' : service.Spec.Name,
+        virtualAddress: isIngress || !virtual ? undefined : hostOf(virtual.Addr),
+        peers: peers.flat(),
+      });
+    }
+  }
+  return plan;
+}
+
+/** The running tasks that have been running longest, by network and node. */
+function membersOf(view: View): Map<NetworkId, Map<NodeId, Member[]>> {
+  const members = new Map<NetworkId, Map<NodeId, Member[]>>();
+  for (const node of view.list('node').filter((one) => dataPlaneOf(one).kind === 'vxlan')) {
+    const tasks = view
+      .find('task', 'node', node.ID)
+      .filter((task) => isServing(view, task) && task.Status.ContainerStatus?.PID)
+      .sort((a, b) => a.CreatedAt.localeCompare(b.CreatedAt));
+    for (const task of tasks) {
+      for (const { NetworkID, Addresses } of task.NetworksAttachments ?? []) {
+        const byNode = members.get(NetworkID) ?? new Map<NodeId, Member[]>();
+        const found = byNode.get(node.ID) ?? [];
+        if (Addresses[0] === undefined || found.length === tasksPerNode) continue;
+        members.set(NetworkID, byNode.set(node.ID, [...found, { task, address: hostOf(Addresses[0]) }]));
+      }
+    }
+  }
+  return members;
+}
+
+/** Whether the task runs now and is meant to, on a node that is up. */
+export function isServing(view: View, { ID }: Task): boolean {
+  const task = view.get('task', ID);
+  if (task?.Status.State !== 'running' || task.DesiredState !== 'running') return false;
+  return view.get('node', task.NodeID)?.Status.State === 'ready';
+}
+
+export function requestOf(
+  { source, name, virtualAddress, peers }: PlannedProbe,
+  timeoutMs: number,
+): NetworkProbe {
+  const addresses = [...peers.map(({ address }) => address), ...(virtualAddress ? [virtualAddress] : [])];
+  return {
+    pid: source.task.Status.ContainerStatus?.PID ?? 0,
+    own_address: source.address,
+    name,
+    targets: addresses.map((address) => ({ address, port: probePort })),
+    timeout_ms: timeoutMs,
+    detect_rejection: true,
+  };
+}
+
+/** What has failed. Tasks that have stopped since the plan was made prove nothing, so `view` must be the present state. */
+export function failuresOf(view: View, probe: PlannedProbe, result: NetworkProbeResult): FailedProbe[] {
+  const { network, source, virtualAddress, peers } = probe;
+  if (result.error || !isServing(view, source.task)) return [];
+  const From = source.task.NodeID as NodeId;
+  const failure = (Kind: FailedProbe['Kind'], Address: string, To = From): FailedProbe => ({
+    ...{ Kind, From, To, Address, Network: network.Spec.Name },
+    IsEncrypted: network.Spec.DriverConfiguration.Options?.[encryptedOption] !== undefined,
+  });
+  const hasArrived = (at: number) => ['accepted', 'refused'].includes(result.connections?.[at] ?? '');
+  const reached = new Set(peers.filter((_, at) => hasArrived(at)).map(({ task }) => task.NodeID));
+  const missed = new Map(
+    peers
+      .filter(({ task }) => !reached.has(task.NodeID) && isServing(view, task))
+      .map(({ task, address }) => [task.NodeID as NodeId, address]),
+  );
+  // The virtual address leads to other nodes too, so it is a fault of its own only when these are reached.
+  const isVirtualBroken = !hasArrived(peers.length) && peers.every((_, at) => hasArrived(at));
+  // A server that doesn't know the name of a task that has just started has still been reached.
+  const isDnsBroken = ['timeout', 'refused', 'failed'].includes(result.lookup ?? '');
+  return [
+    ...(isDnsBroken ? [failure('dns', result.dns_server ?? '')] : []),
+    ...(virtualAddress && isVirtualBroken ? [failure('virtual-address', virtualAddress)] : []),
+    ...[...missed].map(([nodeId, address]) => failure('task', address, nodeId)),
+  ];
+}
+
+/** The names of the probes' networks that reach the outside, but whose IPv4 subnet is not among the masqueraded ones. */
+export function networksWithoutNat(
+  probes: readonly PlannedProbe[],
+  masqueraded: readonly string[],
+): string[] {
+  return probes
+    .map(({ network }) => network)
+    .filter(({ Spec, IPAMOptions }) => {
+      const subnets = IPAMOptions.Configs.flatMap(({ Subnet }) => (Subnet?.includes('.') ? [Subnet] : []));
+      return !Spec.Internal && subnets.length > 0 && !subnets.some((subnet) => masqueraded.includes(subnet));
+    })
+    .map(({ Spec }) => Spec.Name);
+}

@@ -1,0 +1,166 @@
+/**
+ * `doctor` and `network trace` against firewalls that shoald can't open itself. Each fault is caused on h2, found by real
+ * queries and connections, and gone after the command that `doctor` prints.
+ */
+import assert from 'node:assert/strict';
+import type { Finding } from '../../../cli/diagnosis/finding.ts';
+import { formCluster } from '../cluster.ts';
+import { Lab, type LabHost, labMissing, type Output, waitFor } from '../lab.ts';
+import { create, waitForRunning, webServer } from '../requests.ts';
+
+describe('lab: diagnosis of firewalls', function () {
+  this.timeout(300_000);
+  let lab: Lab;
+  let h1: LabHost;
+  let h2: LabHost;
+
+  before(async function () {
+    if (labMissing()) return this.skip();
+    lab = await Lab.up(2, 'shoal-firewall-diagnosis');
+    [h1, h2] = [lab.host(1), lab.host(2)];
+    await formCluster(lab, 1);
+    await h1.shoal('swarm', 'update', '--dispatcher-heartbeat', '5s');
+    await h1.shoal('network', 'create', '-d', 'overlay', 'plain');
+    await h1.shoal('network', 'create', '-d', 'overlay', '--opt', 'encrypted', 'secret');
+    const everywhere = ['--mode', 'global', '--stop-grace-period', '1s'];
+    await create(h1, 'web', ...everywhere, '--network', 'plain', '-p', '8080:80', ...webServer());
+    await create(h1, 'vault', ...everywhere, '--network', 'secret', ...webServer());
+    await waitForRunning(h1, 'web', 2);
+    await waitForRunning(h1, 'vault', 2);
+    await waitUntilHealthy();
+  });
+
+  after(async () => {
+    await lab?.down();
+  });
+
+  const run = (...words: string[]): Promise<Output & { code?: number }> =>
+    h1.shoal(...words).catch((error) => error);
+  const trace = (...words: string[]) => run('network', 'trace', ...words);
+  const onH2 = (script: string) => h2.exec('sh', '-ec', script);
+
+  async function findings(): Promise<Finding[]> {
+    const { stdout, stderr } = await run('doctor', '--format', 'json');
+    return JSON.parse(stdout || assert.fail(stderr));
+  }
+
+  function waitUntilHealthy(): Promise<boolean> {
+    return waitFor('doctor to find nothing', 90_000, async () => {
+      assert.deepEqual(await findings(), []);
+      return true;
+    });
+  }
+
+  /** Expects exactly these findings for h2, and runs the command of each as it is printed. */
+  async function repair(...expected: RegExp[]): Promise<void> {
+    const found = await findings();
+    assert.equal(found.length, expected.length, JSON.stringify(found, undefined, 2));
+    for (const [at, { where, what, remedy }] of found.entries()) {
+      assert.match(`${where}: ${what}`, expected[at]!);
+      await onH2(/^on h2: (.*)/.exec(remedy)?.[1] ?? assert.fail(remedy));
+    }
+  }
+
+  /** Runs `test` while h2 has a table with one chain that drops everything except what `rules` accept. */
+  async function withDroppingChain(hook: string, rules: string, test: () => Promise<void>): Promise<void> {
+    const chain = `type filter hook ${hook} priority 0; policy drop; ${rules}`;
+    await h2.exec('nft', `add table inet host; add chain inet host ${hook} { ${chain} }`);
+    try {
+      await test();
+    } finally {
+      await h2.exec('nft', 'delete table inet host');
+    }
+  }
+
+  it('calls a path good after a real query and real connections, also through WireGuard', async () => {
+    for (const name of ['web', 'vault']) {
+      const { stdout, code } = await trace(`${name}.h2`, `${name}:80`);
+      assert.equal(code, undefined, stdout);
+      assert.match(stdout, /· h2: a DNS query for \w+ from the task to [\d.]+ was answered with [\d.]+$/m);
+      assert.equal(stdout.match(/a TCP connection from the task to \S+:80 was accepted/g)?.length, 3, stdout);
+      assert.equal(stdout.match(/✔/g)?.length, 2, stdout);
+    }
+    const { stdout } = await trace('h2:8080');
+    assert.match(stdout, /· h1: a TCP connection from this host to 10\.77\.0\.12:8080 was accepted/);
+    assert.equal(stdout.match(/✔/g)?.length, 2, stdout);
+  });
+
+  it('raises no alarm while tasks start and stop', async () => {
+    await h1.shoal('network', 'create', '-d', 'overlay', 'busy');
+    const restarting = ['--restart-delay', '100ms', 'busybox:lab', 'sleep', '2'];
+    await create(h1, 'brief', '--mode', 'global', '--network', 'busy', ...restarting);
+    try {
+      for (let count = 0; count < 6; count += 1) assert.deepEqual(await findings(), []);
+    } finally {
+      await h1.shoal('service', 'rm', 'brief');
+    }
+  });
+
+  it('prints the rules for an nftables input chain that drops vxlan, DNS queries and tunnelled packets', async () => {
+    const rules = 'iif lo accept; ct state established,related accept; tcp dport 2377 accept;';
+    await withDroppingChain('input', `${rules} udp dport { 51840, 51841 } accept;`, async () => {
+      const { stdout, code } = await trace('web.h2', 'web:80');
+      assert.match(
+        stdout,
+        /✘ h2: a DNS query for web from the task to \S+ (got no answer|was answered with an error)/,
+      );
+      assert.match(stdout, /^It ends at 0 of 2 tasks\.$/m);
+      assert.equal(code, 1);
+      await repair(
+        /^h2: 4789\/udp \(vxlan.* from h1$/,
+        /^h2: DNS queries of its tasks get no answer \(networks .*plain, secret\), because the nftables chain "inet host input" drops the queries$/,
+      );
+      await repair(
+        /^h2: connections between its tasks and those on h1 fail \(network secret\), .* out of WireGuard$/,
+      );
+      await waitUntilHealthy();
+    });
+  });
+
+  it('prints the rules for an nftables forward chain that drops everything', async () => {
+    await withDroppingChain('forward', '', async () => {
+      const { stdout } = await trace('web.h1', 'web:80');
+      assert.match(stdout, /✘ web\S* \S+ on h2(\n {6}.*)*\n {6}✘ h1: a TCP connection .* got no answer/);
+      assert.match(stdout, /^It ends at 1 of 2 tasks\.$/m);
+      await repair(
+        /^h2: .*its tasks and those on h1 fail .*plain, secret\), .* "inet host forward" drops forwarded/,
+      );
+      await waitUntilHealthy();
+    });
+  });
+
+  for (const target of ['DROP', 'REJECT']) {
+    it(`names the ${target} rule of DOCKER-USER that stops traffic between tasks`, async () => {
+      await onH2(
+        `iptables -I DOCKER-USER ! -s 192.0.2.0/24 -j ${target}; iptables -I DOCKER-USER -s 192.0.2.1 -j DROP`,
+      );
+      try {
+        await repair(new RegExp(`^h2: .*on h1 fail .* rule "-A DOCKER-USER ! -s 192.0.2.0/24 -j ${target}`));
+        await waitUntilHealthy();
+        // The published port stays closed, as the administrator wants it.
+        const { stdout, code } = await trace('h2:8080');
+        assert.match(stdout, /✘ h1: a TCP connection from this host to \S+:8080 (got no answer|was refused)/);
+        assert.equal(code, 1);
+      } finally {
+        await onH2('iptables -F DOCKER-USER');
+      }
+    });
+  }
+
+  it('finds that the engine’s NAT rules are gone after the ruleset was flushed', async () => {
+    await h2.exec('nft', 'flush', 'ruleset');
+    await waitFor('only the NAT rules to be missed', 90_000, async () => {
+      const [found, ...others] = await findings();
+      assert.deepEqual(others, []);
+      assert.match(
+        `${found?.where}: ${found?.what}`,
+        /^h2: .* the engine’s NAT rules for .*plain.* are missing/,
+      );
+      assert.match(found?.remedy ?? '', /^on h2: systemctl restart docker$/m);
+      return true;
+    });
+    await lab.script('crash', 'h2');
+    await lab.script('start', 'h2');
+    await waitUntilHealthy();
+  });
+});

@@ -1,0 +1,80 @@
+import assert from 'node:assert/strict';
+import { NetworkCheckRun } from '../../../manager/maintenance/network-check-run.ts';
+import { planProbes } from '../../../manager/maintenance/network-probe-plan.ts';
+import type { NetworkProbe } from '../../../proto/generated/shoal/v1/NetworkProbe.ts';
+import type { NetworkProbeResult } from '../../../proto/generated/shoal/v1/NetworkProbeResult.ts';
+import { asId, type NetworkId, type NodeId, type TaskId } from '../../../proto/objects/ids.ts';
+import { TestBed } from '../dispatcher/cluster.ts';
+import { makeNetwork, makeNode, makeService, makeSpec, makeTask } from '../orchestrator/world/objects.ts';
+
+describe('the check of networks from tasks', () => {
+  /** Node nI has the task tI with the address 10.0.1.I. */
+  function clusterOf(count: number) {
+    const bed = new TestBed();
+    bed.commit({ op: 'create', kind: 'network', object: makeNetwork('front') });
+    bed.commit({ op: 'create', kind: 'service', object: makeService('web', makeSpec({})) });
+    const Labels = {
+      'shoal.engine.id': 'e',
+      'shoal.dataplane': 'vxlan',
+      'shoal.agent.abilities': 'network-probes',
+    };
+    for (let at = 1; at <= count; at += 1) {
+      bed.commit({
+        op: 'create',
+        kind: 'node',
+        object: makeNode(`n${at}`, { Description: { Engine: { Labels } } }),
+      });
+      const object = makeTask(`t${at}`, 'web', {
+        NodeID: asId<NodeId>(`n${at}`),
+        NetworksAttachments: [{ NetworkID: asId<NetworkId>('front'), Addresses: [`10.0.1.${at}/24`] }],
+        Status: { ContainerStatus: { ContainerID: 'c', PID: at, ExitCode: 0 } },
+      });
+      bed.commit({ op: 'create', kind: 'task', object });
+    }
+    return bed;
+  }
+
+  /** The failures that are reported when the probes of n1 get `answer`, and all others succeed. */
+  async function failuresWhen(
+    bed: TestBed,
+    answer: (round: number) => NetworkProbeResult,
+  ): Promise<string[]> {
+    let round = 0;
+    const resultOf = ({ pid }: NetworkProbe) =>
+      pid === 1 ? answer(++round) : { lookup: 'answered', connections: ['refused'] };
+    const run = new NetworkCheckRun(
+      bed.store,
+      bed.clock,
+      async (_, { probe_networks }) => ({ network_probes: (probe_networks?.probes ?? []).map(resultOf) }),
+      async (ids, work) => void (await Promise.all(ids.map(work))),
+    );
+    const failed = await bed.clock.runFor(run.run(bed.store.list('node')), 10_000);
+    return failed.map(({ Kind, From, To }) => `${Kind} ${From} ${To}`);
+  }
+
+  const silent = { lookup: 'timeout', connections: ['timeout'] };
+
+  it('reports what fails twice, and nothing that fails once', async () => {
+    assert.deepEqual(await failuresWhen(clusterOf(2), () => silent), ['dns n1 n1', 'task n1 n2']);
+    const later = { lookup: 'unknown', connections: ['refused'] };
+    assert.deepEqual(await failuresWhen(clusterOf(2), (round) => (round === 1 ? silent : later)), []);
+  });
+
+  it('does not report a task that was stopped during the check', async () => {
+    const bed = clusterOf(2);
+    const failures = await failuresWhen(bed, (round) => {
+      const fields = { DesiredState: 'shutdown' } as const;
+      if (round === 2) bed.commit({ op: 'merge', kind: 'task', id: asId<TaskId>('t2'), fields });
+      return { ...silent, lookup: 'answered' };
+    });
+    assert.deepEqual(failures, []);
+  });
+
+  it('connects to each node of a large cluster from 8 others', () => {
+    const { store } = clusterOf(50);
+    const targets = [...planProbes(store, store.list('node')).values()].flat().flatMap(({ peers }) => peers);
+    for (const { ID } of store.list('node')) {
+      assert.equal(targets.filter(({ task }) => task.NodeID === ID).length, 8);
+    }
+  });
+});
