@@ -50,7 +50,6 @@ SELF=$(readlink -f "$0")
 LAB_NAME=${LAB_NAME:-shoal-lab}
 LAB_NET=${LAB_NET:-10.77.0}                    # .1 is the switch, .(10+i) is host hi
 LAB_PREFIX=${LAB_PREFIX:-24}
-LAB_FIREWALL=${LAB_FIREWALL:-off}
 LAB_DATA=${LAB_DATA:-/var/lib/$LAB_NAME}
 export LAB_NAME LAB_NET LAB_DATA
 RUN=/run/$LAB_NAME                             # sockets, pids, locks; one folder per host
@@ -125,7 +124,7 @@ as_host() { # runs as pid 1 of fresh net/mnt/uts/ipc/pid namespaces
   while :; do wait || true; done
 }
 load_firewall() { # load_firewall H, in H's network namespace: like "ufw default deny incoming"; rules of others stay
-  [[ $LAB_FIREWALL != off ]] || return 0
+  [[ ${LAB_FIREWALL:-} != off ]] || return 0
   local tool net port peers
   for tool in iptables ip6tables; do
     peers=(); for net in $LAB_NET ${LAB_SECOND_NET:-}; do peers+=("-m iprange --src-range $net.2-$net.254"); done

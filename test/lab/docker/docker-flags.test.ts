@@ -38,6 +38,8 @@ describe('lab: the docker CLI’s flags', () => {
     this.timeout(600_000);
     if (labMissing()) return this.skip();
     lab = await Lab.up(2, 'shoal-flags');
+    // A manager joins with this port in place of 2377.
+    await lab.allow(2398);
     const [first, second] = [lab.host(1), lab.host(2)];
     await Promise.all([first.startShoald(), second.startShoald()]);
     await first.shoal('swarm', 'init', '--advertise-addr', first.address);

@@ -16,6 +16,7 @@ describe('lab: users on another host', function () {
   before(async function () {
     if (labMissing()) return this.skip();
     lab = await Lab.up(2, 'shoal-lab-users');
+    await lab.allow(2376);
     manager = lab.host(1);
     await manager.startShoald({ flags: ['--host', 'tcp://0.0.0.0:2376'] });
     await manager.shoal('swarm', 'init', '--advertise-addr', manager.address);

@@ -180,6 +180,7 @@ describe('lab: real programs and a private registry', () => {
         assert.equal((await ask()).trim(), expected);
         return true;
       });
+    await waitForRunning(host, 'nginx', 1);
     const page = ['exec', 'sw', 'curl', '-sS', '-m', '3', `http://${host.address}:8080/`];
     await answers('nginx-task', async () => (await lab.script(...page)).stdout);
     await answers('1', () => inside('redis', 'redis-cli -h redis hset key field value'));

@@ -129,7 +129,7 @@ describe('lab: shoal doctor', function () {
   it('finds the blocked port of a stock engine, and says what it can’t check there', async () => {
     const oneManager = /^cluster: there is one manager/;
     await h3.engine(...(await joinArguments()));
-    await firewall(h3, '-A INPUT -p tcp --dport 7946 -j REJECT');
+    await firewall(h3, '-I INPUT -p tcp --dport 7946 -j REJECT');
     await follow((await finds([oneManager, /^h3: 7946\/tcp .* from h1 →/])).slice(1));
     await finds([oneManager]);
     await assert.rejects(h1.shoal('doctor'), /not checked on stock engines.*: h3/);
@@ -161,9 +161,9 @@ describe('lab: shoal doctor', function () {
       ...idle,
     );
     await waitForRunning(h1, 'web', 2);
-    await firewall(h3, `-A INPUT -p tcp --syn --dport 2377 -s ${h2.address} -j DROP`);
-    await firewall(h2, '-A INPUT -p udp --dport 4789 -j DROP');
-    await firewall(h1, `-A INPUT -p udp --dport 51841 -s ${h3.address} -j REJECT`);
+    await firewall(h3, `-I INPUT -p tcp --syn --dport 2377 -s ${h2.address} -j DROP`);
+    await firewall(h2, '-I INPUT -p udp --dport 4789 -j DROP');
+    await firewall(h1, `-I INPUT -p udp --dport 51841 -s ${h3.address} -j REJECT`);
     await firewall(h3, `-A OUTPUT -p udp --dport 51840 -d ${h2.address} -j DROP`);
     const outgoing = /^h2: 51840\/udp \(WireGuard.* from h3 →/;
     await follow(

@@ -109,6 +109,7 @@ describe('lab: monitoring with Prometheus', function () {
   before(async function () {
     if (labMissing() || !hasPrometheus || library === undefined) return this.skip();
     lab = await Lab.up(4, 'shoal-alerts');
+    await lab.allow(9323);
     await formCluster(lab, 3, { flags });
     prometheus = await Prometheus.start(lab, lab.host(1));
     await create(lab.host(1), 'web', '--publish', '8080:80', '--constraint', 'node.hostname==h1', ...idle);

@@ -14,9 +14,9 @@ import { networkEvidence } from './network-evidence.ts';
 const boundMs = 60_000;
 const hostCount = 2;
 const perSecond = 10;
-/** The host's address for vxlan packets. Its other address is for everything else. */
+/** The host's address for vxlan packets, on its second interface. Its other address is for everything else. */
 function dataPathOf(host: LabHost): string {
-  return host.address.replace('10.77.', '10.78.');
+  return host.secondAddress!;
 }
 
 describe('lab: a separate data path address, and no br_netfilter', () => {
@@ -26,9 +26,8 @@ describe('lab: a separate data path address, and no br_netfilter', () => {
   before(async function () {
     const missing = labMissing();
     if (missing) return this.skip();
-    lab = await Lab.up(hostCount, 'shoal-lab-path');
+    lab = await Lab.up(hostCount, 'shoal-lab-path', { LAB_SECOND_NET: '192.168.77' });
     for (const host of lab.hosts) {
-      await host.exec('ip', 'address', 'add', `${dataPathOf(host)}/24`, 'dev', 'eth0');
       // As with a kernel without the module: bridged packets are not filtered, and the setting does not exist.
       const lacking =
         'echo 0 >/proc/sys/net/bridge/bridge-nf-call-iptables; mount -t tmpfs none /proc/sys/net/bridge';
@@ -138,6 +137,7 @@ describe('lab: a separate data path address, and no br_netfilter', () => {
 
   describe('with tasks that get the client’s address', () => {
     before(async () => {
+      await lab.allow(8090);
       const flags = ['--replicas', '3', '--constraint', 'node.hostname==h1', '--publish', '8090:80'];
       await create(lab.host(1), 'told', ...flags, ...proxyProtocolTasks);
       await waitForRunning(lab.host(1), 'told', 3);

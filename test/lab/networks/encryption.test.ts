@@ -183,6 +183,7 @@ describe('lab: an encrypted network', () => {
     const host = lab.host(1);
     // Without any of our rules, packets without a tunnel must still have no path.
     await host.exec('nft', 'flush', 'ruleset');
+    await lab.script('firewall', host.name);
     await host.exec('sh', '-c', 'for n in shwg0 shwg1; do ip link set $n down 2>/dev/null; done; true');
     await host.exec('sh', '-c', 'kill -9 $(pidof wireguard-go) 2>/dev/null; true');
     await exchanges(lab.host(2));

@@ -26,6 +26,8 @@ describe('lab: name resolution while an agent is dead', () => {
   before(async function () {
     if (labMissing()) return this.skip();
     lab = await Lab.up(2, 'shoal-names');
+    // For the external DNS server, which runs on the second host.
+    await lab.allow('53/udp');
     await formCluster(lab, 1);
     first = lab.host(1);
     second = lab.host(2);

@@ -251,6 +251,8 @@ export class NetworkChaos {
     this.steps.push(`${host.name}: a stranger's ${command}`);
     // Fails when there is nothing to delete.
     await host.exec('sh', '-c', command).catch(() => {});
+    // As when a firewall restarts. Its policy alone, which survives a flush, would cut the host off.
+    await this.#options.lab.script('firewall', host.name);
   }
 
   // ------------------------------------------------------------ chance

@@ -29,6 +29,8 @@ describe('lab: published ports without nft', () => {
   before(async function () {
     if (labMissing()) return this.skip();
     lab = await Lab.up(3, 'shoal-proxy');
+    // Unlike the routing mesh, the proxy receives connections through the INPUT chain.
+    await lab.allow(8080, 8085, 8086, 8087);
     [first, withNft] = [lab.host(1), lab.host(3)];
     without = [lab.host(1), lab.host(2)];
     path = join(first.dataDir, '..', 'programs');

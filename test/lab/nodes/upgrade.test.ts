@@ -43,6 +43,8 @@ describe('lab: an upgrade from the previous release', function () {
     folder = mkdtempSync(join(tmpdir(), 'shoal-previous-'));
     previous = await buildPreviousRelease(join(folder, 'release'));
     lab = await Lab.up(5, 'shoal-lab-upgrade');
+    // Nodes of 0.2.0 answer the DNS queries of their tasks only where the firewall lets them in.
+    await lab.allow('53/udp', 53);
     for (const host of lab.hosts) host.release = previous;
     managers = lab.hosts.slice(0, 3);
     await formCluster(lab, managers.length);
