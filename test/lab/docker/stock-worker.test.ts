@@ -183,7 +183,7 @@ describe('lab: stock Docker Engines as workers', () => {
 
     /** Whether one container reaches another by the service's name and by its address. */
     async function reaches(host: LabHost, from: string, service: string): Promise<boolean> {
-      const looked = await runInContainer(host, from, 'nslookup', service);
+      const looked = await runInContainer(host, from, 'nslookup', `${service}.`);
       const address = /Name:\s*\S+\s+Address: (10\.\d+\.\d+\.\d+)/.exec(looked)?.[1];
       if (address === undefined) return false;
       return / 0% packet loss/.test(await runInContainer(host, from, 'ping', '-c', '1', '-W', '2', address));

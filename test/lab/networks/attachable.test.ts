@@ -31,7 +31,7 @@ describe('lab: other containers on the cluster’s networks', () => {
 
   /** Sends a request from a container to the web server with this name, and returns the answer. */
   async function ask(host: LabHost, container: string, name: string): Promise<string> {
-    const script = `a=$(nslookup -type=a ${name} | sed -n 's/^Address: //p' | head -1); printf 'GET / HTTP/1.0\\r\\n\\r\\n' | nc -w 5 $a 80 | tail -1`;
+    const script = `a=$(nslookup -type=a ${name}. | sed -n 's/^Address: //p' | head -1); printf 'GET / HTTP/1.0\\r\\n\\r\\n' | nc -w 5 $a 80 | tail -1`;
     return (await host.docker('exec', container, 'sh', '-c', script)).stdout.trim();
   }
 
@@ -122,7 +122,7 @@ describe('lab: other containers on the cluster’s networks', () => {
     const format = '{{.NetworkSettings.Networks.open.IPAddress}}';
     const { stdout } = await host.docker('inspect', '--format', format, 'late');
     await waitFor('its name to be known', boundMs, async () => {
-      const answer = await lab.host(1).docker('exec', 'other', 'nslookup', '-type=a', 'late');
+      const answer = await lab.host(1).docker('exec', 'other', 'nslookup', '-type=a', 'late.');
       return answer.stdout.includes(stdout.trim());
     });
   });

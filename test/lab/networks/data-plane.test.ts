@@ -99,7 +99,7 @@ describe('lab: networks between hosts', () => {
    * its C library.)
    */
   async function ask(host: LabHost, from: string, name: string): Promise<string> {
-    const script = `a=$(nslookup ${name} | sed -n 's/^Address: //p' | head -1); [ -n "$a" ] || exit 3; printf 'GET / HTTP/1.0\\r\\n\\r\\n' | nc -w 5 $a 80 | tail -1`;
+    const script = `a=$(nslookup ${name}. | sed -n 's/^Address: //p' | head -1); [ -n "$a" ] || exit 3; printf 'GET / HTTP/1.0\\r\\n\\r\\n' | nc -w 5 $a 80 | tail -1`;
     return (await runInContainer(host, from, 'sh', '-c', script)).trim();
   }
 

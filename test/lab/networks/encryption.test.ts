@@ -67,7 +67,7 @@ describe('lab: an encrypted network', () => {
   async function failures(host: LabHost, service: string, words: string, count: number): Promise<string[]> {
     const filter = ['--filter', 'label=com.docker.swarm.service.name=probe'];
     const { stdout: id } = await host.engine('ps', '-q', ...filter);
-    const script = `a=$(nslookup -type=a ${service} | sed -n 's/^Address: //p' | head -1)
+    const script = `a=$(nslookup -type=a ${service}. | sed -n 's/^Address: //p' | head -1)
       for i in $(seq ${count}); do printf 'GET / HTTP/1.0\\r\\n\\r\\n' | nc -w 8 $a 80 | tail -1 || echo failed; done`;
     const { stdout } = await host.engine('exec', id.split('\n')[0]!, 'sh', '-c', script);
     const answers = stdout.split('\n').slice(0, -1);

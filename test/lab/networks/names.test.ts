@@ -55,7 +55,7 @@ describe('lab: name resolution while an agent is dead', () => {
 
   /** The addresses that a container on the second host gets for a name; empty when the name does not exist. */
   async function ask(name: string): Promise<string[]> {
-    const text = await runInContainer(second, await probeOn(second), 'nslookup', '-type=a', name).catch(
+    const text = await runInContainer(second, await probeOn(second), 'nslookup', '-type=a', `${name}.`).catch(
       () => '',
     );
     return [

@@ -197,7 +197,7 @@ describe('lab: visibility of networks', () => {
         '--filter',
         'label=com.docker.swarm.service.name=client',
       );
-      const script = `a=$(nslookup -type=a web | sed -n 's/^Address: //p' | head -1)
+      const script = `a=$(nslookup -type=a web. | sed -n 's/^Address: //p' | head -1)
         for i in 1 2 3 4 5 6; do printf 'GET / HTTP/1.0\\r\\n\\r\\n' | nc -w 2 $a 80 | grep -q 200 && echo yes || echo no; done`;
       const { stdout } = await second.engine('exec', id.trim(), 'sh', '-c', script);
       return stdout.trim().split('\n');
@@ -311,7 +311,7 @@ describe('lab: visibility of networks', () => {
       '--filter',
       'label=com.docker.swarm.service.name=client',
     );
-    const ask = `a=$(nslookup -type=a web | sed -n 's/^Address: //p' | head -1)
+    const ask = `a=$(nslookup -type=a web. | sed -n 's/^Address: //p' | head -1)
       for i in 1 2 3; do printf 'GET / HTTP/1.0\\r\\n\\r\\n' | nc -w 5 $a 80 >/dev/null; done`;
     await rises('shoal_network_connections_total{to="virtual_address"}', 3, () =>
       second.engine('exec', id.trim(), 'sh', '-c', ask),

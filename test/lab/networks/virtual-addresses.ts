@@ -66,7 +66,7 @@ export async function requestFrom(
   to: string,
 ): Promise<string | undefined> {
   // wget in the image does not work with its C library.
-  const script = `a=${to}; case $a in *[.:]*) ;; *) a=$(nslookup $a | sed -n 's/^Address: //p' | head -1);; esac; printf 'GET / HTTP/1.0\\r\\n\\r\\n' | nc -w 5 $a 80`;
+  const script = `a=${to}; case $a in *[.:]*) ;; *) a=$(nslookup $a. | sed -n 's/^Address: //p' | head -1);; esac; printf 'GET / HTTP/1.0\\r\\n\\r\\n' | nc -w 5 $a 80`;
   const { stdout } = await host.engine('exec', containerId, 'sh', '-c', script);
   return stdout.trim().split('\n').at(-1)?.trim();
 }
@@ -76,7 +76,7 @@ export async function pathEvidence({ host, containerId, service }: VirtualAddres
   const runInContainer = (script: string) => host.engine('exec', containerId, 'sh', '-c', script);
   const outside = (...command: string[]) => host.exec(...command);
   const looks = [
-    () => runInContainer(`cat /etc/resolv.conf; nslookup ${service} 2>&1`),
+    () => runInContainer(`cat /etc/resolv.conf; nslookup ${service}. 2>&1`),
     () => runInContainer('ip -4 address; ip -6 address; ip -6 route; ip -6 neigh'),
     () => outside('ss', '-lnu', 'sport', '=', ':61053'),
     () => outside('ip', '-6', 'address'),

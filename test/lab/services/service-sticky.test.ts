@@ -25,7 +25,7 @@ describe('lab: slots with volumes on their node', () => {
     const name = (await runInContainer(on, to, 'hostname')).trim();
     const own = (await runInContainer(on, to, 'ip', '-o', '-4', 'addr')).split('\n');
     await waitFor(`${name} to lead to its container`, 30_000, async () => {
-      const told = await runInContainer(on, from, 'nslookup', '-type=a', name);
+      const told = await runInContainer(on, from, 'nslookup', '-type=a', `${name}.`);
       const [, address = 'none'] = /Name:[\s\S]*Address: (\S+)/.exec(told) ?? [];
       return own.some((line) => line.includes(` ${address}/`));
     });
