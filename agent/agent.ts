@@ -150,7 +150,7 @@ export class Agent {
     this.#options = options;
     this.#log = log;
     this.#taskStore = options.taskStore ?? new FileTaskStore(join(options.dataDir, 'agent'), log);
-    this.#files = options.files ?? new TmpfsTaskFiles(join(options.runDir, 'files'));
+    this.#files = options.files ?? new TmpfsTaskFiles(join(options.runDir, 'files'), engine);
     this.#remotes = new Remotes(random, options.managers);
     const nodeId = (): string => this.#nodeId;
     const reporter = new StatusReporter(clock, log, nodeId);

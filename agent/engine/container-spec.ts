@@ -6,6 +6,7 @@
 import type { HealthConfig__Output } from '../../proto/generated/docker/swarmkit/v1/HealthConfig.ts';
 import type { Mount__Output } from '../../proto/generated/docker/swarmkit/v1/Mount.ts';
 import type { Privileges__Output } from '../../proto/generated/docker/swarmkit/v1/Privileges.ts';
+import { parseTmpfsOptions } from '../../proto/options/tmpfs-options.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { expand, type TemplateValues } from '../../proto/syntax/template.ts';
 import { nanosecondsOf, type WireTask } from '../message-conversion.ts';
@@ -296,6 +297,7 @@ function mountOf(mount: Mount__Output, filled: (text: string) => string): Record
     );
   }
   const { bind_options: bind, volume_options: volume, tmpfs_options: tmpfs } = mount;
+  const tmpfsOptions = parseTmpfsOptions(tmpfs?.options);
   return {
     Type: type.toLowerCase(),
     Source: filled(mount.source ?? ''),
@@ -340,7 +342,7 @@ function mountOf(mount: Mount__Output, filled: (text: string) => string): Record
           TmpfsOptions: {
             SizeBytes: Number(tmpfs.size_bytes ?? 0),
             Mode: tmpfs.mode ?? 0,
-            ...(tmpfs.options ? { Options: tmpfs.options.split(',').map((one) => one.split('=', 2)) } : {}),
+            ...(tmpfsOptions.length > 0 ? { Options: tmpfsOptions } : {}),
           },
         }),
   };

@@ -84,6 +84,13 @@ export interface EngineDescription {
   readonly disk?: DiskUse | undefined;
   /** Whether it writes its own rules with nftables (`--firewall-backend=nftables`) instead of iptables. */
   readonly usesNftables?: boolean;
+  /** With `userns-remap`: the ids that root of a container has on the host. */
+  readonly remappedRoot?: FileOwner | undefined;
+}
+
+export interface FileOwner {
+  readonly uid: number;
+  readonly gid: number;
 }
 
 export interface EngineLogLine {

@@ -12,6 +12,7 @@ import { promisify } from 'node:util';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { expand } from '../../proto/syntax/template.ts';
 import { containerOf, type FileMount, type NodeForTasks, templateValues } from '../engine/container-spec.ts';
+import type { Engine } from '../engine/engine.ts';
 import type { WireConfig, WireSecret, WireTask } from '../message-conversion.ts';
 
 /** statfs(2)'s f_type of tmpfs and ramfs. */
@@ -169,10 +170,12 @@ function encodingFor(contents: readonly Uint8Array[]): Encoding {
 /** Files in a directory where a tmpfs is mounted unless it is in memory already. */
 export class TmpfsTaskFiles implements TaskFiles {
   readonly #folder: string;
+  readonly #engine: Pick<Engine, 'describe'> | undefined;
   #ready: Promise<void> | undefined;
 
-  /** `folder`: a directory that only the agent uses, e.g. /run/shoal/files. */
-  constructor(folder: string) {
+  /** `folder`: a directory that only the agent uses, e.g. /run/shoal/files. `engine` knows how containers' ids map to the host's. */
+  constructor(folder: string, engine?: Pick<Engine, 'describe'>) {
+    this.#engine = engine;
     this.#folder = folder;
   }
 
@@ -183,6 +186,8 @@ export class TmpfsTaskFiles implements TaskFiles {
       throw error;
     });
     await this.#ready;
+    // The engine is asked each time, because it may have been restarted with other settings.
+    const root = (await this.#engine?.describe())?.remappedRoot ?? { uid: 0, gid: 0 };
     const folder = join(this.#folder, taskId);
     await rm(folder, { recursive: true, force: true });
     await mkdir(folder, { mode: 0o700 });
@@ -190,7 +195,7 @@ export class TmpfsTaskFiles implements TaskFiles {
     for (const [index, file] of files.entries()) {
       const source = join(folder, String(index));
       await writeFile(source, file.data, { mode: 0o600 });
-      if (process.getuid?.() === 0) await chown(source, file.uid, file.gid);
+      if (process.getuid?.() === 0) await chown(source, root.uid + file.uid, root.gid + file.gid);
       await chmod(source, file.mode);
       mounts.push({ source, target: file.target });
     }

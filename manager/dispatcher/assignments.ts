@@ -11,7 +11,8 @@ import type { ConfigId, NodeId, SecretId, TaskId } from '../../proto/objects/ids
 import type { Task } from '../../proto/objects/objects.ts';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import type { View } from '../model/view.ts';
-import { wireConfig, wireSecret, wireTask } from './message-conversion.ts';
+import { forStockEngine } from './container-spec.ts';
+import { isStockEngine, wireConfig, wireSecret, wireTask } from './message-conversion.ts';
 
 /** A secret or config that a task uses. */
 type Dependency =
@@ -112,7 +113,9 @@ export class AssignmentSet {
       cluster: view.cluster(),
       network: (networkId) => view.get('network', networkId),
     });
-    changes.tasks.push({ assignment: { task: message, item: 'task' }, action: 'UPDATE' });
+    const node = view.get('node', this.#nodeId);
+    const sent = node !== undefined && isStockEngine(node) ? forStockEngine(message) : message;
+    changes.tasks.push({ assignment: { task: sent, item: 'task' }, action: 'UPDATE' });
   }
 
   #acquire(view: View, dependencies: readonly Dependency[], id: TaskId, changes: Changes): void {

@@ -15,8 +15,10 @@ import type {
 } from '../../proto/generated/docker/swarmkit/v1/Mount.ts';
 import type { Privileges__Output as WirePrivileges } from '../../proto/generated/docker/swarmkit/v1/Privileges.ts';
 import type { SecretReference__Output as WireSecretReference } from '../../proto/generated/docker/swarmkit/v1/SecretReference.ts';
+import type { Task__Output as WireTask } from '../../proto/generated/docker/swarmkit/v1/Task.ts';
 import type { Duration__Output as WireDuration } from '../../proto/generated/google/protobuf/Duration.ts';
 import type { ContainerSpec, Driver, FileTarget, HealthConfig, Mount } from '../../proto/objects/objects.ts';
+import { parseTmpfsOptions } from '../../proto/options/tmpfs-options.ts';
 import { paddedRegistryAuth } from '../../proto/syntax/image-registry.ts';
 
 const nanosPerSecond = 1_000_000_000;
@@ -145,6 +147,21 @@ function wireMount(mount: Mount): WireMount {
       options: (tmpfs.Options ?? []).map((option) => option.join('=')).join(','),
     },
   };
+}
+
+/**
+ * Stock engines expect the options of a tmpfs as JSON, and silently drop any other form. Our agents get them separated
+ * by commas, because agents of 0.2.0 know only that form.
+ */
+export function forStockEngine(task: WireTask): WireTask {
+  const container = task.spec?.container;
+  if (!container?.mounts?.some((mount) => mount.tmpfs_options?.options)) return task;
+  const mounts = container.mounts.map((mount) => {
+    if (!mount.tmpfs_options?.options) return mount;
+    const options = JSON.stringify(parseTmpfsOptions(mount.tmpfs_options.options));
+    return { ...mount, tmpfs_options: { ...mount.tmpfs_options, options } };
+  });
+  return { ...task, spec: { ...task.spec, container: { ...container, mounts } } };
 }
 
 /** Docker's Privileges object. The API stores it unchanged. */

@@ -16,6 +16,7 @@ import type {
   EngineEvent,
   EngineLogLine,
   EngineNetworkRequest,
+  FileOwner,
   LogOptions,
 } from '../engine.ts';
 import { ImagePuller, withTag } from '../image-puller.ts';
@@ -108,6 +109,7 @@ export class DockerEngine implements Engine {
       GenericResources?: GenericResource[] | null;
       FirewallBackend?: { Driver?: string } | null;
       DockerRootDir?: string;
+      SecurityOptions?: string[] | null;
     }>({ method: 'GET', path: `/info` });
     const plugins = Object.entries(info.Plugins ?? {})
       .flatMap(([type, names]) => (names ?? []).map((name) => ({ type, name })))
@@ -125,6 +127,7 @@ export class DockerEngine implements Engine {
       disk: await diskUseOf(info.DockerRootDir),
       // With firewalld it is "nftables+firewalld".
       usesNftables: info.FirewallBackend?.Driver?.startsWith('nftables') === true,
+      remappedRoot: remappedRootOf(info.SecurityOptions ?? [], info.DockerRootDir ?? ''),
     };
   }
 
@@ -421,6 +424,12 @@ export class DockerEngine implements Engine {
       },
     });
   }
+}
+
+/** An engine with `userns-remap` shows the ids only in the name of its directory: /var/lib/docker/UID.GID. */
+function remappedRootOf(securityOptions: readonly string[], directory: string): FileOwner | undefined {
+  const ids = securityOptions.includes('name=userns') && /\/(\d+)\.(\d+)$/.exec(directory);
+  return ids ? { uid: Number(ids[1]), gid: Number(ids[2]) } : undefined;
 }
 
 /** Whether a network was rejected because another one has its name or subnet. */

@@ -2,6 +2,7 @@
  * Stored objects in the API's format: without the fields that only managers may see, and with what Docker adds from
  * other objects.
  */
+import { isIP } from 'node:net';
 import type {
   Cluster,
   ClusterNode,
@@ -102,7 +103,11 @@ function specResponse(spec: ServiceSpec): ServiceSpec {
 
 function templateResponse(template: TaskSpec): TaskSpec {
   const { PullOptions: _credentials, ...ContainerSpec } = template.ContainerSpec;
-  return { ...template, ContainerSpec };
+  const { DNSConfig } = ContainerSpec;
+  if (DNSConfig?.Nameservers === undefined) return { ...template, ContainerSpec };
+  // Releases up to 0.2.0 stored any text here. The docker CLI 29 can't read a list in which one service has such a value.
+  const Nameservers = DNSConfig.Nameservers.filter((server) => isIP(server) !== 0);
+  return { ...template, ContainerSpec: { ...ContainerSpec, DNSConfig: { ...DNSConfig, Nameservers } } };
 }
 
 /** A service's spec with Docker's defaults written out: GET /services/{id}?insertDefaults=true. */

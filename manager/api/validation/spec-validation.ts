@@ -2,6 +2,7 @@
  * Rules for specs beyond their schemas, and checks of the objects that they refer to, with the messages of SwarmKit's
  * control API. A spec that passes is ready to be stored, with its networks resolved to ids.
  */
+import { isIP } from 'node:net';
 import type { ServiceId } from '../../../proto/objects/ids.ts';
 import type {
   ConfigSpec,
@@ -233,6 +234,12 @@ function checkContainer(task: TaskSpec, references: 'by-id' | 'by-name'): void {
     throw invalid('ContainerSpec: StopGracePeriod cannot be negative');
   }
   checkHealth(container.Healthcheck);
+  const nameserver = container.DNSConfig?.Nameservers?.find((server) => isIP(server) === 0);
+  if (nameserver !== undefined) {
+    throw invalid(
+      `ContainerSpec: the DNS server ${JSON.stringify(nameserver)} is not an IP address: give its address, for example 192.0.2.53`,
+    );
+  }
   const score = container.OomScoreAdj ?? 0;
   if (score < -1000 || score > 1000) {
     throw invalid(`ContainerSpec: invalid value ${score}, range for oom score adj is [-1000, 1000]`);

@@ -3,8 +3,10 @@ import fc from 'fast-check';
 import { AssignmentSet } from '../../../manager/dispatcher/assignments.ts';
 import type { AssignmentsMessage__Output } from '../../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
 import { asId, type NodeId, type TaskId } from '../../../proto/objects/ids.ts';
+import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { TaskState } from '../../../proto/objects/task-state.ts';
-import { makeCluster, makeRevision, makeSecret, makeTask, TestBed } from './cluster.ts';
+import { parseTmpfsOptions } from '../../../proto/options/tmpfs-options.ts';
+import { makeCluster, makeNode, makeRevision, makeSecret, makeTask, TestBed } from './cluster.ts';
 
 const nodeId = asId<NodeId>('node1');
 
@@ -38,6 +40,36 @@ function setState(bed: TestBed, id: string, state: TaskState): void {
 }
 
 describe('dispatcher/assignments', () => {
+  for (const [kind, Labels, expected] of [
+    ['a stock engine', {}, '[["exec"],["uid","5"]]'],
+    ['an agent of ours', { [engineIdLabel]: 'engine1' }, 'exec,uid=5'],
+  ] as const) {
+    it(`sends the options of a tmpfs in the form that ${kind} reads`, () => {
+      const Options = [['exec'], ['uid', '5']];
+      const Mounts = [{ Type: 'tmpfs' as const, Target: '/t', TmpfsOptions: { Options } }];
+      const node = makeNode('node1');
+      const Description = { ...node.Description, Engine: { ...node.Description.Engine, Labels } };
+      const bed = new TestBed();
+      bed.commit(
+        { op: 'create', kind: 'node', object: { ...node, Description } },
+        {
+          op: 'create',
+          kind: 'revision',
+          object: makeRevision('revision1', { ContainerSpec: { Image: 'a', Mounts } }),
+        },
+        { op: 'create', kind: 'task', object: makeTask('a', 'node1') },
+      );
+      const { task } = new AssignmentSet(nodeId).complete(bed.store).changes![0]!.assignment!;
+      const sent = task?.spec?.container?.mounts?.[0]?.tmpfs_options?.options;
+      assert.equal(sent, expected);
+      assert.deepEqual(parseTmpfsOptions(sent), Options);
+    });
+  }
+
+  it('reads the `null` of a Docker Swarm manager as no options of a tmpfs', () => {
+    assert.deepEqual(parseTmpfsOptions('null'), []);
+  });
+
   it('sends everything first, secrets before the tasks that use them', () => {
     const bed = bedWithSecret();
     bed.commit(

@@ -1,0 +1,8 @@
+/** The options of a tmpfs mount, which the workers' protocol carries as one text. */
+
+/** Docker Swarm's managers write `[["exec"],["uid","5"]]`, or `null` for no options. Ours write `exec,uid=5`. */
+export function parseTmpfsOptions(text: string | undefined): string[][] {
+  if (!text || text === 'null') return [];
+  if (text.startsWith('[')) return JSON.parse(text) as string[][];
+  return text.split(',').map((option) => option.split('=', 2));
+}
