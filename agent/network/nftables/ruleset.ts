@@ -96,6 +96,14 @@ const notFromItself = 'ip6 daddr ::1 return';
  * second. When the packet reaches the second chain, the new rules are in force.
  */
 const secondPriority = -105;
+/**
+ * Lets a client on the host itself reach another task when a node is lost. The kernel does not repeat a SYN that still
+ * waits for ARP, and after 3 s it would end the connection with "host unreachable". Without that message it repeats the SYN.
+ */
+const keepsRetrying = ['icmp type 3 icmp code 1', 'icmpv6 type 1 icmpv6 code 3'].map(
+  (unreachable) =>
+    `iifname "lo" ${unreachable} ${isRewritten} ct protocol ${tcpNumber} ct protocol . ct original proto-dst @shoal_published drop`,
+);
 const verdictOfPort = 'meta l4proto . th dport vmap @shoal_ports';
 /** Before the published ports, because a service may publish port 53. */
 const toDnsServer = ['udp', 'tcp'].map(
@@ -303,6 +311,8 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ...sourceRules(ingress && bridgeName(ingress)),
   ];
   const published = `${isLocalAddress} ${verdictOfPort}`;
+  // Without the short timeouts a repeated SYN would go to the same task, and an early error is better.
+  const retried = timeouts.tcp.length > 0 ? keepsRetrying : [];
   const destinations = [
     ...toDnsServer,
     'iifname . ip daddr vmap @shoal_vips4',
@@ -321,7 +331,10 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ['shoal_out', { hook: hook('nat', 'output', -110), rules: [...tunnelled, notFromItself, published] }],
     ['shoal_out_again', { hook: hook('nat', 'output', secondPriority), rules: [notFromItself, published] }],
     ['shoal_post', { hook: hook('nat', 'postrouting', 90), rules: post }],
-    ['shoal_in', { hook: hook('filter', 'input', -10), rules: [...tunnelled, ...refusalRules()] }],
+    [
+      'shoal_in',
+      { hook: hook('filter', 'input', -10), rules: [...tunnelled, ...retried, ...refusalRules()] },
+    ],
     ['shoal_through', { hook: hook('filter', 'forward', -10), rules: isolationRules(desired.networks) }],
     ...draft.chains,
   ]);
