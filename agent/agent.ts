@@ -384,6 +384,7 @@ export class Agent {
     const plane: DataPlane = new DataPlane({
       ...dataPlane,
       ...{ networks, clock, log, folder, nodeId, attachments, onProgrammed, dns },
+      managers: () => this.#remotes.list().map(({ address }) => address),
       hasContainers: async (desired) =>
         (await within(this.#options.clock, stopTimeoutMs, holdsContainers(desired, addressesInUse))) ?? true,
     });

@@ -6,16 +6,18 @@
  * force while no manager can be reached. This file decides when to reconcile; reconciler.ts does it,
  * reconcile-plan.ts works out the steps, and only kernel.ts executes commands.
  */
+
 import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../proto/generated/shoal/v1/EndpointsQuestion.ts';
 import type { EndpointsReport } from '../../proto/generated/shoal/v1/EndpointsReport.ts';
 import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
+import { type Clock, delay, type Log, type Timer } from '../../proto/runtime/runtime.ts';
 import type { AttachmentRequests } from './bridge/container-attachments.ts';
 import type { KernelRules } from './capability-probe.ts';
 import { type DesiredDataPlane, emptyDataPlane, type ReadyNetwork, withUpdate } from './desired-state.ts';
 import { type DnsResponder, DnsServer } from './dns/dns-server.ts';
+import { HostGuard } from './host/host-guard.ts';
 import type { Kernel } from './kernel/kernel.ts';
 import { KernelMonitor } from './kernel/kernel-monitor.ts';
 import { waitForEmptyBacklog } from './kernel/listen-backlog.ts';
@@ -24,9 +26,9 @@ import { deleteStaleUdpFlows } from './nftables/conntrack.ts';
 import type { KernelCounters } from './nftables/kernel-counters.ts';
 import { RuleSync } from './nftables/rule-sync.ts';
 import { type EncryptionKind, WireguardKeyring } from './overlay/wireguard-keys.ts';
+import { reportedProblems, withDurations } from './problem-report.ts';
 import { ProgrammingLatency } from './programming-latency.ts';
 import { portKey } from './proxy/port-reservations.ts';
-import { meshProblems } from './proxy/proxied-ports.ts';
 import { drainedAddresses, type PlanOptions } from './reconcile-plan.ts';
 import { DataPlaneReconciler, type EngineNetworks, periodMs } from './reconciler.ts';
 import { StateFile } from './state-file.ts';
@@ -41,6 +43,8 @@ const gatherMs = 30;
 const retryMs = 1_000;
 /** While another program has a published port: no event says when it releases it. A try costs one bind. */
 const portRetryMs = 2_000;
+/** The time for all nodes to report a port that they can't publish, and for the managers to tell the result. */
+const portReportsMs = 3_000;
 
 /** Sends a report to the managers. */
 export type SendReport = (report: EndpointsReport) => void;
@@ -67,6 +71,8 @@ export interface DataPlaneOptions {
   readonly nodeId: () => string;
   /** The source address of this node's vxlan packets; empty: the host chooses one for each peer. */
   readonly local: string;
+  /** The managers' addresses as host:port, which no network may cover. */
+  readonly managers?: () => readonly string[];
   /** Called with the time from an update's arrival until its rules were programmed. */
   readonly onProgrammed?: ((tookMs: number) => void) | undefined;
   /**
@@ -96,8 +102,12 @@ export class DataPlane {
   readonly #monitor: KernelMonitor;
   readonly #reconciler: DataPlaneReconciler;
   readonly #stateFile: StateFile;
+  readonly #guard: HostGuard;
   /** Resolves once DNS queries are answered from the newest state, or waiting for that timed out. */
   #dnsUpdated: Promise<void> = Promise.resolve();
+  /** What the managers want. */
+  #received: DesiredDataPlane = emptyDataPlane;
+  /** The same without the networks that would harm the host. */
   #desired: DesiredDataPlane = emptyDataPlane;
   #timer: Timer | undefined;
   #portTimer: Timer | undefined;
@@ -112,6 +122,8 @@ export class DataPlane {
   #hasReconciled = false;
   /** Whether a change of rules is queued; it will use the newest state. */
   #isSyncQueued = false;
+  /** Resolves when the last queued change of rules has succeeded or failed. */
+  #synced: Promise<unknown> = Promise.resolve();
   /** The state whose rules were programmed last. */
   #programmedState: DesiredDataPlane = emptyDataPlane;
   /** Addresses that no rule leads to any more and whose conntrack entries are still to be deleted. */
@@ -123,10 +135,11 @@ export class DataPlane {
   constructor(options: DataPlaneOptions) {
     this.#options = options;
     this.#stateFile = new StateFile(options);
+    this.#guard = new HostGuard(options);
     this.#readiness = new NetworkReadiness(
       options.clock,
       (id) => this.#desired.networks.find((network) => network.id === id),
-      (id) => whyNotReady(id, this.#desired, this.#problems),
+      (id) => whyNotReady(id, this.#desired, this.#allProblems()),
     );
     this.#rules = new RuleSync(options.kernel, options.clock, () => this.#planOptions());
     this.#latency = new ProgrammingLatency(options.clock, (tookMs) => options.onProgrammed?.(tookMs));
@@ -139,12 +152,15 @@ export class DataPlane {
       keyring: this.#keyring,
       planOptions: () => this.#planOptions(),
     });
-    this.#monitor = new KernelMonitor({ kernel, clock, log, onChange: () => this.#onKernel() });
+    const onHostRoute = () => this.#guard.onRoute(() => this.#recheck());
+    this.#monitor = new KernelMonitor({ kernel, clock, log, onChange: () => this.#onKernel(), onHostRoute });
   }
 
   /** Restores the state that the previous process saved, so that connections keep working. */
   async start(): Promise<void> {
-    this.#desired = (await this.#stateFile.read()) ?? emptyDataPlane;
+    this.#received = (await this.#stateFile.read()) ?? emptyDataPlane;
+    await this.#guard.read();
+    this.#desired = this.#guard.accept(this.#received);
     this.#programmedState = this.#desired;
     await this.#reconciler.load();
     await this.#keyring?.start();
@@ -165,6 +181,7 @@ export class DataPlane {
     this.#timer?.cancel();
     this.#portTimer?.cancel();
     this.#monitor.stop();
+    this.#guard.stop();
     this.#keyring?.stop();
     await this.#running;
     if ((await this.#options.hasContainers?.(this.#desired)) ?? true) this.#dns.stop();
@@ -184,6 +201,7 @@ export class DataPlane {
     this.#timer?.cancel();
     this.#monitor.stop();
     await this.#running;
+    this.#received = emptyDataPlane;
     this.#desired = emptyDataPlane;
     this.#reconciler.invalidate();
     this.#reconciler.invalidateRules();
@@ -202,10 +220,11 @@ export class DataPlane {
   /** Applies an update from a manager. */
   follow(update: EndpointsUpdate): void {
     if (update.has_attachments) this.#options.attachments?.answered(update.attachments ?? []);
-    const before = this.#desired;
-    this.#desired = withUpdate(before, update);
+    const before = this.#received;
+    this.#received = withUpdate(before, update);
+    this.#desired = this.#guard.accept(this.#received);
     this.#latency.received(this.#desired.revision, update.complete === true);
-    if (before.networks !== this.#desired.networks) this.#invalidate();
+    if (before.networks !== this.#received.networks) this.#invalidate();
     this.#dnsUpdated = this.#dns.setState(this.#desired, update);
     this.#changeRules();
     this.#schedule(gatherMs);
@@ -215,14 +234,16 @@ export class DataPlane {
   #changeRules(): void {
     if (this.#isSyncQueued || this.#isStopped) return;
     this.#isSyncQueued = true;
-    this.#rules
-      .sync(() => {
-        this.#isSyncQueued = false;
-        return this.#desired;
-      }, false)
-      .then((desired) => this.#confirm(desired))
-      // The reconciliation that follows reads the kernel and reports the error.
-      .catch(() => {});
+    const programmed = this.#rules.sync(() => {
+      this.#isSyncQueued = false;
+      return this.#desired;
+    }, false);
+    // The reconciliation that follows reads the kernel and reports the error.
+    programmed.then((desired) => this.#confirm(desired)).catch(() => {});
+    this.#synced = programmed.catch(() => {
+      this.#readiness.suspend();
+      this.#schedule(gatherMs);
+    });
   }
 
   /**
@@ -265,6 +286,16 @@ export class DataPlane {
 
   /** The engine reported a change: checks its bridges and the containers' interfaces. */
   onEngine(): void {
+    this.#recheck();
+  }
+
+  /** The engine lacks a network that was ready, for example after `docker network prune`. */
+  onMissingNetwork(): void {
+    this.#readiness.suspend();
+    this.#recheck();
+  }
+
+  #recheck(): void {
     this.#invalidate();
     this.#schedule(gatherMs);
   }
@@ -278,11 +309,19 @@ export class DataPlane {
 
   /**
    * The engine's network for a network of the cluster, once packets pass on it. Errors: 'unavailable' when
-   * that takes too long, 'failed-precondition' when the engine rejects it; both name the network in their
-   * details.
+   * that takes too long, 'failed-precondition' when it is refused or keeps failing, or when no node can publish a new
+   * port of the service `serviceId`; both name the network in their details.
    */
-  network(id: string): Promise<ReadyNetwork> {
-    return this.#readiness.wait(id);
+  async network(id: string, serviceId?: string): Promise<ReadyNetwork> {
+    await this.#synced;
+    const ready = await this.#readiness.wait(id);
+    const service = () => this.#desired.services.find((one) => one.id === serviceId);
+    const isRefusedHere = () => service()?.ports.some((port) => this.#rules.refusedPorts.has(portKey(port)));
+    if (id !== this.ingressNetworkId || !isRefusedHere()) return ready;
+    await delay(this.#options.clock, portReportsMs);
+    const failure = isRefusedHere() && service()?.portFailure;
+    if (failure) throw new ShoalError('failed-precondition', failure, { details: { network: id } });
+    return ready;
   }
 
   /**
@@ -311,7 +350,7 @@ export class DataPlane {
       networks: networks.length,
       services: services.length,
       endpoints: serving.length,
-      problems: this.#problems.length + this.#rules.refusedPorts.size,
+      problems: this.#allProblems().length + this.#rules.refusedPorts.size,
       revision: Number(this.#programmedRevision || 0),
       lagMs: this.#latency.lagMs(),
     };
@@ -361,7 +400,8 @@ export class DataPlane {
 
   /** Reconciles once. False when something failed: it is retried soon. */
   async #reconcile(): Promise<boolean> {
-    const desired = this.#desired;
+    const ofBridges = this.#reconciler.isStale ? await this.#checkHost() : [];
+    const [received, desired] = [this.#received, this.#desired];
     const problems = await this.#reconciler.run({
       desired,
       syncRules: async (readsKernel) => {
@@ -369,11 +409,20 @@ export class DataPlane {
       },
       isLast: this.#isStopped,
     });
-    problems.push(...(await this.#dns.listen(desired)).map((message) => ({ message })));
-    this.#stateFile.keep(desired);
+    problems.push(...ofBridges, ...(await this.#dns.listen(desired)).map((message) => ({ message })));
+    this.#stateFile.keep(received);
     if (this.#stateFile.problem !== undefined) problems.push({ message: this.#stateFile.problem });
     this.#settle(desired, problems);
     return problems.length === 0;
+  }
+
+  /** Judges the networks by the host's present addresses and routes, before any bridge is created. */
+  async #checkHost(): Promise<Problem[]> {
+    await this.#guard.read();
+    const before = this.#desired;
+    this.#desired = this.#guard.accept(this.#received);
+    if (before.networks !== this.#desired.networks) this.#dnsUpdated = this.#dns.setState(this.#desired);
+    return this.#guard.updateBridges();
   }
 
   /**
@@ -390,14 +439,14 @@ export class DataPlane {
   }
 
   #settle(desired: DesiredDataPlane, problems: readonly Problem[]): void {
-    const { log } = this.#options;
+    const { clock, log } = this.#options;
     const reasons = problems.map(({ message }) => message);
     if (reasons.length > 0 && reasons.join() !== this.#problems.map(({ message }) => message).join()) {
       log.warn({ reasons }, 'the data plane could not be brought to the desired state; it is retried');
     }
-    this.#problems = problems;
+    this.#problems = withDurations(problems, this.#problems, clock.monotonicMs());
     this.#hasReconciled = true;
-    this.#readiness.settle(desired, this.#reconciler.engineNames, this.#reconciler.present);
+    this.#readiness.settle(desired, this.#reconciler.engineNames, this.#reconciler.present, problems);
     // After a failure everything is checked again, the engine's networks included: no step may be assumed to
     // be done.
     if (problems.length > 0) {
@@ -421,15 +470,13 @@ export class DataPlane {
       revision: this.#programmedRevision,
       wireguard_public_key: this.#keyring?.announcement() ?? '',
       problems_known: this.#hasReconciled,
-      problems: [
-        ...this.#problems.map(({ message, networkId = '' }) => ({ message, network_id: networkId })),
-        ...[...this.#rules.refusedPorts].map(([key, message]) => ({
-          message,
-          service_id: serviceOf(this.#desired, key),
-        })),
-        ...meshProblems(this.#desired).map(({ serviceId, message }) => ({ message, service_id: serviceId })),
-      ],
+      problems: reportedProblems(this.#desired, this.#allProblems(), this.#rules.refusedPorts),
+      host_networks: this.#guard.reported,
     });
+  }
+
+  #allProblems(): Problem[] {
+    return [...this.#guard.refusals, ...this.#problems];
   }
 
   /** WireGuard keys have changed: announces them to the peers and programs them here. */
@@ -438,8 +485,4 @@ export class DataPlane {
     this.#report();
     this.#schedule(0);
   }
-}
-
-function serviceOf(desired: DesiredDataPlane, key: string): string {
-  return desired.services.find(({ ports }) => ports.some((port) => portKey(port) === key))?.id ?? '';
 }

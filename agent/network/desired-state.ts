@@ -84,6 +84,8 @@ export interface DesiredService {
   readonly endpoints: readonly Endpoint[];
   /** The service's `shoal.*` labels that concern the data plane. */
   readonly options: Readonly<Record<string, string>>;
+  /** Why its tasks must not start: no node can publish one of its new ports. */
+  readonly portFailure?: string;
 }
 
 /** A network as a task's container is attached to it. */
@@ -201,6 +203,7 @@ function serviceOf(wire: OverlayService): DesiredService {
     })),
     endpoints: (wire.endpoints ?? []).map(endpointOf),
     options: wire.options ?? {},
+    ...(wire.port_failure ? { portFailure: wire.port_failure } : {}),
   };
 }
 

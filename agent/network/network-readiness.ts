@@ -22,6 +22,12 @@ export interface Problem {
   readonly networkId?: string;
   /** The engine rejected the request, as opposed to not answering. */
   readonly isRefused?: boolean;
+  /** The network does not work, or without `networkId` none does: no container is attached to it. */
+  readonly preventsUse?: boolean;
+  /** Since when it does not work; monotonic. */
+  readonly sinceMs?: number;
+  /** Waiting is not expected to help: the managers place tasks elsewhere. */
+  readonly blocksTasks?: boolean;
 }
 
 interface Settled extends ReadyNetwork {
@@ -74,10 +80,19 @@ export class NetworkReadiness {
 
   /**
    * To be called after each reconciliation. `names`: network id → the engine's name for it; `bridges`: those
-   * that exist.
+   * that exist; `problems`: what failed.
    */
-  settle(desired: DesiredDataPlane, names: ReadonlyMap<string, string>, bridges: ReadonlySet<string>): void {
+  settle(
+    desired: DesiredDataPlane,
+    names: ReadonlyMap<string, string>,
+    bridges: ReadonlySet<string>,
+    problems: readonly Problem[] = [],
+  ): void {
     for (const network of desired.networks) {
+      if (problems.some((problem) => problem.preventsUse && concerns(problem, network.id))) {
+        this.#ready.delete(network.id);
+        continue;
+      }
       const name = names.get(network.id);
       if (name === undefined || !bridges.has(bridgeName(network))) continue;
       const nameservers = network.gateways
@@ -113,6 +128,11 @@ export class NetworkReadiness {
     return gateways.join() === desired.gateways.join() ? network : undefined;
   }
 
+  /** No network is ready until a reconciliation has found it working again. */
+  suspend(): void {
+    this.#ready.clear();
+  }
+
   /** Rejects everyone who waits. */
   refuse(error: ShoalError): void {
     for (const set of this.#waiting.values()) {
@@ -125,21 +145,28 @@ export class NetworkReadiness {
   }
 }
 
+function concerns({ networkId }: Problem, id: string): boolean {
+  return networkId === undefined || networkId === id;
+}
+
 /**
- * Why a network is not ready: 'failed-precondition' when the engine rejects it, so that waiting on this node
+ * Why a network is not ready: 'failed-precondition' when it is refused or keeps failing, so that waiting on this node
  * does not help, else 'unavailable'. The error's details name the network.
  */
 export function whyNotReady(id: string, desired: DesiredDataPlane, problems: readonly Problem[]): ShoalError {
   const details = { network: id };
+  const refusals = problems.filter((one) => concerns(one, id) && (one.isRefused || one.blocksTasks));
+  if (refusals.length > 0) {
+    const words = refusals.map(({ message }) => message).join('; ');
+    const which = refusals.some(({ networkId }) => networkId === id) ? 'it' : 'an overlay network';
+    return new ShoalError('failed-precondition', `${words}; no task on ${which} can run on this node`, {
+      details,
+    });
+  }
   const known = desired.networks.find((network) => network.id === id);
   if (known === undefined) {
     const words = `this node has not received network ${id} from the managers yet`;
     return new ShoalError('unavailable', words, { details });
-  }
-  const refusals = problems.filter(({ networkId, isRefused }) => networkId === id && isRefused);
-  if (refusals.length > 0) {
-    const words = refusals.map(({ message }) => message).join('; ');
-    return new ShoalError('failed-precondition', `${words}; no task on it can run on this node`, { details });
   }
   const reasons = problems.map(({ message }) => message).join('; ') || 'it is being created';
   const words = `network ${known.name} is not ready on this node: ${reasons}`;

@@ -4,15 +4,18 @@
  * In: the desired state, and calls that invalidate the cache. Out: the kernel in the desired state, or a list
  * of problems. When to reconcile and what to do about problems is decided in data-plane.ts.
  */
+
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock, Log } from '../../proto/runtime/runtime.ts';
+import { createIngressBridge } from './bridge/ingress-bridge.ts';
 import { restoreEngineChains } from './bridge/iptables-chains.ts';
 import { refusalMessage, StaleNetworks } from './bridge/stale-networks.ts';
-import type { DesiredDataPlane, DesiredNetwork } from './desired-state.ts';
+import { bridgeName, type DesiredDataPlane, type DesiredNetwork } from './desired-state.ts';
 import type { Kernel } from './kernel/kernel.ts';
 import { SysctlBackup } from './kernel/sysctl-backup.ts';
 import type { Problem } from './network-readiness.ts';
 import type { RuleSync } from './nftables/rule-sync.ts';
+import { vxlanFailures } from './overlay/vxlan-failures.ts';
 import { linksOf } from './overlay/vxlan-links.ts';
 import { tunnelsOf } from './overlay/wireguard.ts';
 import type { WireguardKeyring } from './overlay/wireguard-keys.ts';
@@ -36,9 +39,13 @@ const maxRestoredChains = 8;
 export interface EngineNetworks {
   /**
    * Creates the engine's network for `network` unless it exists; resolves with its name. Calls `onProblem` when
-   * the network works only in part, with what to do.
+   * the network works only in part, with what to do, and `beforeCreation` when the engine is about to create it.
    */
-  ensureOverlay(network: DesiredNetwork, onProblem: (message: string) => void): Promise<string>;
+  ensureOverlay(
+    network: DesiredNetwork,
+    onProblem: (message: string) => void,
+    beforeCreation?: () => Promise<void>,
+  ): Promise<string>;
   /**
    * Removes the engine's networks of this cluster that are not among `ids` and that no container uses.
    * Resolves with the bridges of those that are left.
@@ -126,6 +133,11 @@ export class DataPlaneReconciler {
     return this.#presentBridges;
   }
 
+  /** Whether the next reconciliation reads interfaces and may create bridges. */
+  get isStale(): boolean {
+    return this.#cached === undefined || this.#options.clock.monotonicMs() - this.#readAtMs >= periodMs;
+  }
+
   /** The next reconciliation reads interfaces and bridges again. */
   invalidate(): void {
     this.#cached = undefined;
@@ -153,7 +165,7 @@ export class DataPlaneReconciler {
     const readsRules = this.#mustReadRules || isDue(this.#rulesReadAtMs);
     if (readsRules) this.#rulesReadAtMs = clock.monotonicMs();
     this.#mustReadRules = false;
-    if (isDue(this.#readAtMs)) this.#cached = undefined;
+    if (this.isStale) this.#cached = undefined;
     if (this.#cached === undefined) {
       this.#readAtMs = clock.monotonicMs();
       this.#engineBridges = undefined;
@@ -163,8 +175,17 @@ export class DataPlaneReconciler {
         await this.#reconcileBridges(desired, problems);
       });
     }
-    await attempt(() => syncRules(readsRules));
-    await attempt(() => this.#reconcileWithoutRules(desired, invalidations, isLast));
+    await syncRules(readsRules).catch((error: unknown) => {
+      problems.push({
+        message: `the rules of the networks can't be loaded: ${messageOf(error)}`,
+        preventsUse: true,
+      });
+    });
+    await this.#reconcileWithoutRules(desired, invalidations, isLast).catch(async (error: unknown) => {
+      const links = linksOf(desired, this.#presentBridges, this.#parts.planOptions());
+      const explained = await vxlanFailures(kernel, desired, links, messageOf(error)).catch(() => []);
+      problems.push(...(explained.length > 0 ? explained : [{ message: messageOf(error) }]));
+    });
     return problems;
   }
 
@@ -213,7 +234,8 @@ export class DataPlaneReconciler {
         this.#engineNames.set(network.id, await this.#ensureNetwork(network, onProblem));
       } catch (error) {
         const isRefused = !isShoalError(error, 'unavailable');
-        problems.push({ networkId: network.id, message: refusalMessage(network.name, error), isRefused });
+        const message = refusalMessage(network.name, error);
+        problems.push({ networkId: network.id, message, isRefused, preventsUse: isRefused });
       }
     }
     this.#engineBridges = await networks.pruneOverlays(ids);
@@ -224,10 +246,18 @@ export class DataPlaneReconciler {
    * restored and the request retried.
    */
   async #ensureNetwork(network: DesiredNetwork, onProblem: (message: string) => void): Promise<string> {
+    const { kernel, networks } = this.#options;
     for (let attempt = 0; ; attempt += 1) {
+      let hasCreatedBridge = false;
       try {
-        return await this.#options.networks.ensureOverlay(network, onProblem);
+        return await networks.ensureOverlay(network, onProblem, async () => {
+          hasCreatedBridge = network.isIngress && (await createIngressBridge(kernel, network));
+        });
       } catch (error) {
+        // An engine that did not answer may still create the network.
+        if (hasCreatedBridge && !isShoalError(error, 'unavailable')) {
+          await kernel.ip([`link delete ${bridgeName(network)}`]).catch(() => {}); // The engine may have deleted it.
+        }
         if (attempt === maxRestoredChains || !(await this.#staleNetworks.recover(error))) throw error;
       }
     }

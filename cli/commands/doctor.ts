@@ -1,4 +1,5 @@
 /** shoal doctor: what will cause trouble in the cluster, with the commands against it. */
+
 import type { Command } from 'commander';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import type { Service } from '../../proto/objects/objects.ts';
@@ -9,6 +10,7 @@ import type { Context } from '../client/command-context.ts';
 import { retryOnConflict } from '../client/conflict-retry.ts';
 import type { ExaminedNode, ExaminedUser, Finding } from '../diagnosis/finding.ts';
 import { examine, uncheckedNote } from '../diagnosis/findings.ts';
+import { type ExaminedNetwork, subnetFindings } from '../diagnosis/subnet-findings.ts';
 import { parseChoice } from '../flags/value-parsers.ts';
 import { print, printExact, printNote } from '../output/output.ts';
 
@@ -44,16 +46,17 @@ function textOf({ where, what, remedy }: Finding): string {
 }
 
 async function reportOf(client: ApiClient): Promise<Report> {
-  const [nodes, services, checks, users] = await Promise.all([
+  const [nodes, services, checks, users, networks] = await Promise.all([
     client.get<ExaminedNode[]>('/nodes'),
     client.get<Service[]>('/services'),
     client.get<HostChecks>('/swarm/checks').catch(messageOf),
     // Only admins may list them.
     client.get<ExaminedUser[]>('/users').catch(() => []),
+    client.get<ExaminedNetwork[]>('/networks'),
   ]);
   const counted = ({ length }: unknown[], noun: string) => `${length} ${noun}${length === 1 ? '' : 's'}`;
   return {
-    findings: examine(nodes, services, checks, users),
+    findings: [...examine(nodes, services, checks, users), ...subnetFindings(nodes, networks)],
     scope: `on ${counted(nodes, 'node')} and in ${counted(services, 'service')}`,
     note: uncheckedNote(nodes),
   };

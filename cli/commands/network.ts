@@ -15,6 +15,7 @@ import {
   printError,
   printExact,
   printList,
+  printNote,
   renderList,
 } from '../output/output.ts';
 import { naturalOrder } from '../output/value-text.ts';
@@ -65,7 +66,11 @@ export function addNetworkCommands(program: Command, context: Context): void {
     .option('--label <key=value>', 'label', collect)
     .option('-o, --opt <key=value>', 'option of the driver', collect)
     .action(async (name: string, flags: NetworkFlags) => {
-      print((await context.client().post<{ Id: string }>('/networks/create', networkBody(name, flags))).Id);
+      const { Id, Warning } = await context
+        .client()
+        .post<{ Id: string; Warning?: string }>('/networks/create', networkBody(name, flags));
+      if (Warning) printNote(`Warning: ${Warning}`);
+      print(Id);
     });
   refuseFlags(create, refusedNetworkFlags);
   listOptions(network.command('ls').alias('list').description('list networks'))

@@ -1,4 +1,6 @@
 /** The identity and initial state of a cluster's first manager: of a new cluster, or of the one in a backup. */
+import { readHost } from '../../agent/network/host/host-listing.ts';
+import { Kernel } from '../../agent/network/kernel/kernel.ts';
 import type { RestoreRequest, SwarmInitRequest } from '../../manager/api/api-host.ts';
 import { openBackup } from '../../manager/backup/backup.ts';
 import { planRestore } from '../../manager/backup/restore.ts';
@@ -23,7 +25,10 @@ export async function startNewCluster(
   advertiseAddress: string,
   { clock, random }: Context,
 ): Promise<ClusterStart> {
+  // A host without the program `ip` gets no ingress bridge either.
+  const host = await readHost(new Kernel()).catch(() => undefined);
   const { identity, changes, cluster } = await bootstrapCluster({
+    hostNetworks: host?.networks,
     random,
     clock,
     spec: {

@@ -50,7 +50,13 @@ async function run(context: Context, flags: ImportFlags): Promise<void> {
     keepSubnets: flags.keepSubnets ?? false,
   });
   const cluster = await client.get<Cluster>('/swarm');
-  const shared = sharedSubnets(source, cluster.DefaultAddrPool);
+  const networks = await client.get<typeof source.networks>('/networks');
+  const used = networks.flatMap(({ Scope, IPAM }) => (Scope === 'swarm' ? (IPAM?.Config ?? []) : []));
+  const shared = sharedSubnets(
+    source,
+    cluster.DefaultAddrPool,
+    used.flatMap(({ Subnet }) => Subnet ?? []),
+  );
   const DryRun = flags.dryRun ?? false;
   const summary = await client.post<ImportSummary>('/swarm/import', {
     ...body,

@@ -4,6 +4,7 @@
  * decides about objects that exist already.
  */
 
+import { defaultPool, preferredRange } from '../../manager/allocator/ipam.ts';
 import type { Labels } from '../../proto/objects/objects.ts';
 import { overlaps, parseSubnet, subnetsOf } from '../../proto/syntax/ip-address.ts';
 
@@ -220,11 +221,16 @@ function nodeLabelsOf(nodes: readonly SourceNode[]): Record<string, Labels> {
 }
 
 /**
- * The swarm's networks whose subnets are in the address pools of this cluster. A host can't be in both clusters with the same
- * subnet twice: its engine refuses the tasks of the second one. Undefined when there are none.
+ * The swarm's networks whose subnets this cluster uses (`used`) or will take from its address pools. A host can't be in
+ * both clusters with the same subnet twice: its engine refuses the tasks of the second one. Undefined when there are none.
  */
-export function sharedSubnets(source: SourceSwarm, pools: readonly string[]): Untaken | undefined {
-  const ours = pools.flatMap((pool) => parseSubnet(pool) ?? []);
+export function sharedSubnets(
+  source: SourceSwarm,
+  pools: readonly string[],
+  used: readonly string[],
+): Untaken | undefined {
+  const next = pools.map((pool) => (pool === defaultPool ? preferredRange : pool));
+  const ours = [...next, ...used].flatMap((range) => parseSubnet(range) ?? []);
   const shared = source.networks
     .filter(({ Scope }) => Scope === 'swarm')
     .flatMap(({ Name, IPAM }) => {

@@ -14,7 +14,7 @@ import {
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 import type { ApiClient } from '../client/api-client.ts';
-import { type ServiceProgress, type SlotProgress, serviceProgress } from './convergence.ts';
+import { type ServiceProgress, type SlotProgress, serviceProgress, whyUnreachable } from './convergence.ts';
 import { oneLine } from './output.ts';
 import type { ListedTask } from './task-table.ts';
 import { cut } from './value-text.ts';
@@ -23,6 +23,8 @@ const pollIntervalMs = 150;
 /** A service has converged when it has been complete for this long. */
 const stableMs = 1000;
 const longestBarList = 20;
+/** Long enough for a node's problem with its remedy. */
+const longestProblem = 600;
 
 export interface ProgressOptions {
   readonly quiet: boolean;
@@ -57,6 +59,7 @@ export async function waitForService(
       if (progress.done < progress.total || progress.isRolling) completeSince = undefined;
       else completeSince ??= now;
       if (completeSince !== undefined && now - completeSince >= stableMs) {
+        await requireReachable(client, serviceId, progress);
         screen.say(progress.isJob ? 'job complete' : `verify: Service ${serviceId} converged`);
         return;
       }
@@ -68,6 +71,22 @@ export async function waitForService(
   } finally {
     interrupt.stop();
   }
+}
+
+/** Throws when the tasks run on a network that does not work, or no node can publish one of the ports. */
+async function requireReachable(
+  client: ApiClient,
+  serviceId: string,
+  progress: ServiceProgress,
+): Promise<void> {
+  // A running task shows the problems of its node, so the list of nodes is rarely needed.
+  if (progress.isJob || !progress.slots.some(({ task }) => task?.Status.Err)) return;
+  const [service, nodes] = await Promise.all([
+    client.get<Service>(`/services/${serviceId}`),
+    client.get<ClusterNode[]>('/nodes'),
+  ]);
+  const reason = whyUnreachable(service, progress, nodes);
+  if (reason !== undefined) throw new ShoalError('failed-precondition', reason);
 }
 
 async function look(client: ApiClient, serviceId: string): Promise<ServiceProgress> {
@@ -151,7 +170,7 @@ function mainProblem(progress: ServiceProgress): string | undefined {
 
 function countLine(progress: ServiceProgress): string {
   const problem = progress.done < progress.total ? mainProblem(progress) : undefined;
-  return problem ? `${headOf(progress)} (${cut(problem, 160)})` : headOf(progress);
+  return problem ? `${headOf(progress)} (${cut(problem, longestProblem)})` : headOf(progress);
 }
 
 /** The lines on a terminal: the count and a bar for each slot, or for many slots only the count with a problem. */

@@ -2,6 +2,8 @@
  * The progress of a service: which of its slots run what they should, what prevents the others, and whether it can
  * still converge. Pure: service, tasks and nodes in, progress out.
  */
+import { blockingProblem, whyUnpublished } from '../../manager/model/networks/node-obstacles.ts';
+import { isIngressPort, portKey } from '../../manager/model/networks/published-ports.ts';
 import { matchesConstraints, parseConstraints } from '../../manager/model/placement-constraint.ts';
 import type { ClusterNode, Service } from '../../proto/objects/objects.ts';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
@@ -76,6 +78,39 @@ export function serviceProgress(
     isRolling: isRolling(service),
     isJob: service.JobStatus !== undefined,
     rollback: rollbackOf(service),
+  };
+}
+
+/** Why a service whose tasks all run can't be reached, from its nodes' problems; undefined when they report none. */
+export function whyUnreachable(
+  service: Service,
+  progress: ServiceProgress,
+  listed: readonly ClusterNode[],
+): string | undefined {
+  const nodes = listed.map(withEngineLabels);
+  const networks = (service.Endpoint.VirtualIPs ?? []).map(({ NetworkID }) => NetworkID);
+  for (const { task } of progress.slots) {
+    const node =
+      task?.Status.State === 'running' && task.Status.Err && nodes.find(({ ID }) => ID === task.NodeID);
+    if (!node) continue;
+    const attached = (task.NetworksAttachments ?? []).map(({ Network }) => Network.ID);
+    const problem = blockingProblem(node, attached);
+    if (problem)
+      return `the tasks run, but on node ${node.Description.Hostname || node.ID}, ${problem.Message}`;
+  }
+  const reason = (service.Endpoint.Ports ?? [])
+    .filter(isIngressPort)
+    .map((port) => whyUnpublished(nodes, service.ID, portKey(port), networks))
+    .find((one) => one !== undefined);
+  return reason && `the tasks run, but ${reason}`;
+}
+
+/** The API leaves out the labels of an engine that has none. */
+function withEngineLabels(node: ClusterNode): ClusterNode {
+  const { Engine } = node.Description;
+  return {
+    ...node,
+    Description: { ...node.Description, Engine: { ...Engine, Labels: Engine.Labels ?? {} } },
   };
 }
 

@@ -1,5 +1,7 @@
 /** The list of tasks that `service ps`, `node ps` and `stack ps` share. */
+
 import type { Command } from 'commander';
+import type { NetworkId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, PortConfig, Service, TaskSpec, TaskStatus } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import { type Context, collect, listOptions, splitFilter } from '../client/command-context.ts';
@@ -18,6 +20,7 @@ export interface ListedTask {
   DesiredState: string;
   CreatedAt: string;
   Version: { Index: number };
+  NetworksAttachments?: { Network: { ID: NetworkId } }[];
 }
 
 export interface TaskListFlags extends ListOptions {

@@ -2,8 +2,10 @@
  * A batch of changes that is about to be proposed, with its allocations: a view of the store that includes the
  * batch's new objects, and the addresses, ports and ids that the batch assigns, which are not in the store yet.
  */
+
 import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
 import type {
+  ClusterNode,
   ContainerAddress,
   ContainerAttachment,
   Network,
@@ -13,14 +15,7 @@ import type {
   Task,
 } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
-import {
-  type Family,
-  familyOf,
-  hostOf,
-  parseAddress,
-  type Subnet,
-  subnetsOf,
-} from '../../proto/syntax/ip-address.ts';
+import { type Family, familyOf, hostOf, type Subnet, subnetsOf } from '../../proto/syntax/ip-address.ts';
 import type { Change } from '../model/change.ts';
 import {
   type Attachment,
@@ -32,6 +27,7 @@ import { endpointOf, isIngressPort, openPorts, portKey } from '../model/networks
 import type { IdOf, Kind, ObjectOf } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { AddressPool } from './address-pool.ts';
+import { hostRanges } from './host-ranges.ts';
 import { allocateDriverState, allocateSubnets, hasSubnets, isAllocated, vxlanIdsOf } from './ipam.ts';
 import { lacksVirtualAddress, wantsVirtualAddresses } from './service-addresses.ts';
 
@@ -51,6 +47,7 @@ export class AllocationBatch {
   /** Subnets that are in use. The stored ones are added when a subnet is first allocated. */
   readonly #usedSubnets: Subnet[] = [];
   #includesStored = false;
+  #hostRanges: Subnet[][] | undefined;
   readonly #nodes = new Map<NodeId, NetworkAttachment[]>();
 
   /** `now` in ms since the epoch. */
@@ -115,9 +112,7 @@ export class AllocationBatch {
     if (isAllocated(network)) return network;
     if (!this.#includesStored) this.#usedSubnets.push(...subnetsInUse(this.#view));
     this.#includesStored = true;
-    const IPAMOptions = hasSubnets(network)
-      ? network.IPAMOptions
-      : allocateSubnets(network, this.#cluster(), this.#usedSubnets);
+    const IPAMOptions = hasSubnets(network) ? network.IPAMOptions : this.#freeSubnets(network);
     if (!IPAMOptions) return network;
     const DriverState = allocateDriverState(network, IPAMOptions.Configs, this.#view.claims, this.#vxlanIds);
     if (!DriverState) return network;
@@ -125,6 +120,18 @@ export class AllocationBatch {
     this.#usedSubnets.push(...subnetsOf(IPAMOptions.Configs));
     this.#created.set(network.ID, next);
     return next;
+  }
+
+  /** Subnets that overlap as little of the hosts' networks as possible. */
+  #freeSubnets(network: Network): Network['IPAMOptions'] | undefined {
+    // The first node is created together with the ingress network.
+    const created = [...this.#created.values()].filter((one): one is ClusterNode => 'Description' in one);
+    this.#hostRanges ??= hostRanges([...this.#view.list('node'), ...created]);
+    for (const avoided of this.#hostRanges) {
+      const options = allocateSubnets(network, this.#cluster(), [...this.#usedSubnets, ...avoided]);
+      if (options) return options;
+    }
+    return undefined;
   }
 
   // ---------------------------------------------------------------- services
@@ -337,8 +344,8 @@ export class AllocationBatch {
 }
 
 /**
- * Subnets that a new network must not overlap: those of other networks, those of removed networks that still have
- * tasks, and the nodes' own addresses.
+ * Subnets that a new network must not overlap: those of other networks, and those of removed networks that still have
+ * tasks.
  */
 function subnetsInUse(view: View): Subnet[] {
   const ofNetworks = view
@@ -346,16 +353,10 @@ function subnetsInUse(view: View): Subnet[] {
     .flatMap((network) =>
       subnetsOf([...network.IPAMOptions.Configs, ...(network.Spec.IPAMOptions?.Configs ?? [])]),
     );
-  const ofNodes = view.list('node').map((node) => parseAddress(node.Status.Addr));
-  const addresses = ofNodes.filter((address) => address !== undefined);
   const ofTasks = view
     .list('task')
     .flatMap((task) => (isTerminal(task.Status.State) ? [] : addressesOnRemoved(view, task)));
-  return [
-    ...ofNetworks,
-    ...subnetsOf(ofTasks.map((Subnet) => ({ Subnet }))),
-    ...addresses.map(({ family, value }) => ({ family, base: value, prefixBits: family === 4 ? 32 : 128 })),
-  ];
+  return [...ofNetworks, ...subnetsOf(ofTasks.map((Subnet) => ({ Subnet })))];
 }
 
 /** The task's addresses (CIDR form) on removed networks. */

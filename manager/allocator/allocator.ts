@@ -8,6 +8,7 @@
  * no state: the store's claims say what is in use, and refuse a log entry that assigns something which a concurrent
  * entry has assigned already.
  */
+
 import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, NetworkAttachment, Service, Task } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
@@ -15,6 +16,7 @@ import { hostOf } from '../../proto/syntax/ip-address.ts';
 import type { Change, ChangeOf } from '../model/change.ts';
 import { dataPlaneOf, hasRoutingMesh } from '../model/networks/data-plane.ts';
 import { clusterAttachments, hasAddresses, ingressNetwork } from '../model/networks/network-attachment.ts';
+import { blockingProblem } from '../model/networks/node-obstacles.ts';
 import { needsIngress } from '../model/networks/published-ports.ts';
 import {
   earlier,
@@ -140,7 +142,7 @@ function keysFor(event: StoreEvent, view: View): string[] {
       const { object, previous, op } = event;
       if (op === 'remove') return [];
       const containersChanged = object.ContainerAttachments !== previous?.ContainerAttachments;
-      const own = containersChanged ? [nodePrefix + object.ID] : [];
+      const own = containersChanged || object.Problems !== previous?.Problems ? [nodePrefix + object.ID] : [];
       if (!hasRoutingMesh(dataPlaneOf(object))) return own;
       const isNew = !previous || !hasRoutingMesh(dataPlaneOf(previous));
       const joinsMesh = isNew && view.find('service', 'ingress', 'true').length > 0;
@@ -277,8 +279,8 @@ function wasReleased(view: View, { NetworkID, Addresses }: NetworkAttachment, no
 }
 
 /**
- * Until when (ms since the epoch) a node needs its addresses, by network: those of its tasks, and the ingress
- * network.
+ * Until when (ms since the epoch) a node needs its addresses, by network: those of its tasks, the ingress
+ * network, and those that it fails to program.
  */
 function neededUntil(view: View, node: ClusterNode, now: number): Map<NetworkId, number> {
   const needed = new Map<NetworkId, number>();
@@ -289,6 +291,10 @@ function neededUntil(view: View, node: ClusterNode, now: number): Map<NetworkId,
   }
   for (const { NetworkID, Addresses } of node.ContainerAddresses ?? []) {
     if (Addresses.length > 0) needed.set(NetworkID, Number.POSITIVE_INFINITY);
+  }
+  // Its agent retries a network only while the node is on it. Else the problem would vanish, and new tasks would fail.
+  for (const { NetworkID } of node.Attachments ?? []) {
+    if (blockingProblem(node, [NetworkID])) needed.set(NetworkID, Number.POSITIVE_INFINITY);
   }
   for (const task of view.find('task', 'node', node.ID)) {
     const hasEnded = isTerminal(task.Status.State);

@@ -3,6 +3,7 @@
  * IPv4 subnet gets a vxlan id; ids ascend and are not reused, because a host may still have the interface of a
  * removed network.
  */
+import { ingressVxlanId } from '../../proto/objects/host-networks.ts';
 import {
   type Cluster,
   type Driver,
@@ -15,7 +16,6 @@ import {
   formatSubnet,
   lastOf,
   overlaps,
-  parseAddress,
   parseSubnet,
   type Subnet,
   sizeOf,
@@ -24,7 +24,7 @@ import {
 import { hasClusterAddresses } from '../model/networks/network-attachment.ts';
 import type { ClaimsView } from '../model/view.ts';
 
-const defaultPool = '10.0.0.0/8';
+export const defaultPool = '10.0.0.0/8';
 const defaultSubnetSize = 24;
 /**
  * Where the search in the default pool starts. A host can't reach other machines in a subnet of its bridges, and no
@@ -32,12 +32,8 @@ const defaultSubnetSize = 24;
  * 10.20 (clouds, Docker Swarm, OpenVPN), 10.32 to 10.47 (Weave, k3s), 10.64 and up (VPN providers, podman,
  * Kubernetes), 10.128 and up (Google Cloud, Azure, OpenShift, flannel).
  */
-const defaultPoolStart = parseAddress('10.57.0.0')!.value;
-/**
- * A Docker Swarm counts its ids from 4096, and a host can have each id only once for a UDP port. Ours start where no
- * Swarm on the same host arrives.
- */
-const ingressVxlanId = 5_700_000;
+export const preferredRange = '10.57.0.0/16';
+const defaultPoolStart = parseSubnet(preferredRange)!.base;
 const firstVxlanId = ingressVxlanId + 1;
 const lastVxlanId = 2 ** 24 - 1;
 /**

@@ -1,4 +1,5 @@
 /** Creates a new cluster: its object, its first manager and that manager's certificate. */
+import type { HostNetwork } from '../../proto/objects/host-networks.ts';
 import { type ClusterId, type NetworkId, type NodeId, newId } from '../../proto/objects/ids.ts';
 import type {
   Cluster,
@@ -114,6 +115,8 @@ export interface BootstrapOptions {
   readonly dataPathPort?: number | undefined;
   /** The manager's host:port; with it, its node is marked as the leader from the first entry on. */
   readonly advertiseAddress?: string | undefined;
+  /** The networks of the manager's host, which the ingress network avoids. */
+  readonly hostNetworks?: readonly HostNetwork[] | undefined;
 }
 
 export interface Bootstrapped {
@@ -156,10 +159,12 @@ export async function bootstrapCluster(options: BootstrapOptions): Promise<Boots
     requestPem,
     certificatePem: identity.certificatePem,
   });
-  const { advertiseAddress: Addr } = options;
-  const node = Addr
-    ? { ...made, ManagerStatus: { Leader: true, Reachability: 'reachable' as const, Addr } }
-    : made;
+  const { advertiseAddress: Addr, hostNetworks: HostNetworks } = options;
+  const node: ClusterNode = {
+    ...made,
+    ...(Addr ? { ManagerStatus: { Leader: true, Reachability: 'reachable', Addr } } : {}),
+    ...(HostNetworks?.length ? { HostNetworks } : {}),
+  };
   const changes: Change[] = [
     { op: 'create', kind: 'cluster', object: cluster },
     { op: 'create', kind: 'node', object: node },

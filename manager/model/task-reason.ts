@@ -2,10 +2,12 @@
  * Explains a task's state to users: what it waits for, or what went wrong, derived from the stored objects. There
  * is no reason for a task that runs as it should.
  */
+
 import type { ClusterNode, Service, Task } from '../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal, taskStates } from '../../proto/objects/task-state.ts';
 import { maxReplicasOf } from './cluster-settings.ts';
 import { clusterAttachments, hasAddresses } from './networks/network-attachment.ts';
+import { blockingProblem } from './networks/node-obstacles.ts';
 import { startingDependencies, unmetDependencies } from './services/dependencies.ts';
 import { isRecent } from './stored-time.ts';
 import { slotKey } from './tables.ts';
@@ -60,9 +62,7 @@ export function explain(view: View, task: Task, now: number): Reason {
     case 'accepted':
       return waitingForNode(view, task, 'take the task');
     case 'preparing':
-      return stepWords.has(Message)
-        ? waitingForNode(view, task, 'prepare its networks, files and container')
-        : cause(`${Message} since ${task.Status.Timestamp}`);
+      return preparingReason(view, task);
     case 'ready':
       if (delayed !== undefined) return cause(delayed);
       return task.DesiredState === 'ready'
@@ -71,6 +71,24 @@ export function explain(view: View, task: Task, now: number): Reason {
     default:
       return stepWords.has(Message) ? waitingForNode(view, task, 'start its container') : cause(Message);
   }
+}
+
+function preparingReason(view: View, task: Task): Reason {
+  const problem = networkProblem(view, task);
+  if (problem !== undefined) return cause(`on node ${nodeNameOf(view, task)}, ${problem}`);
+  return stepWords.has(task.Status.Message)
+    ? waitingForNode(view, task, 'prepare its networks, files and container')
+    : cause(`${task.Status.Message} since ${task.Status.Timestamp}`);
+}
+
+/** Why one of the task's networks does not work on its node. */
+function networkProblem(view: View, { NodeID, NetworksAttachments = [] }: Task): string | undefined {
+  const node = view.get('node', NodeID);
+  if (!node?.Problems?.length) return undefined;
+  return blockingProblem(
+    node,
+    NetworksAttachments.map(({ NetworkID }) => NetworkID),
+  )?.Message;
 }
 
 /** A reason of kind `cause`. */
@@ -110,7 +128,7 @@ function nodeProblem(view: View, task: Task): string {
         (NetworkID !== undefined &&
           (task.NetworksAttachments ?? []).some((one) => one.NetworkID === NetworkID)),
     );
-  return problem?.Message ?? '';
+  return networkProblem(view, task) ?? problem?.Message ?? '';
 }
 
 /** Explains a service with fewer tasks than it asks for: it was stored before the cluster had its limit. */

@@ -2,11 +2,13 @@
  * Filters for networks: all tasks on a network must be on nodes with the same data plane, that of its first task.
  * Ports published in ingress mode need a node with a routing mesh.
  */
+
 import { dataPlaneMissingLabel } from '../../proto/objects/node-labels.ts';
 import { encryptedOption, type PortConfig } from '../../proto/objects/objects.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { canEncrypt, hasRoutingMesh, networkKey } from '../model/networks/data-plane.ts';
 import { type Attachment, clusterAttachments, ingressNetwork } from '../model/networks/network-attachment.ts';
+import { blockingProblem, whyNewPortFails } from '../model/networks/node-obstacles.ts';
 import { isIngressPort, needsIngress } from '../model/networks/published-ports.ts';
 import { serviceOption } from '../model/services/service-options.ts';
 import type { NodeFilter, PlacementRequest } from './filter-types.ts';
@@ -116,6 +118,30 @@ export function locality({ view, table, spec }: PlacementRequest): NodeFilter | 
           `${problem(entries[0]!)} from ${describeNodes(entries)}${describePlane(entries[0]!)}`,
       ),
   };
+}
+
+/** A node gets no tasks on a network that it reports as not working. */
+export function workingNetworks({ view, spec }: PlacementRequest): NodeFilter | undefined {
+  const networks = clusterAttachments(view, spec).map(({ network }) => network.ID);
+  if (networks.length === 0) return undefined;
+  const problemOf = ({ node }: NodeEntry) => blockingProblem(node, networks);
+  return {
+    isStatic: false,
+    passes: (entry) => problemOf(entry) === undefined,
+    // Messages name a host's own addresses, so one example stands for all nodes with the same network.
+    explain: (failed) =>
+      [...groupBy(failed, (entry) => problemOf(entry)?.NetworkID ?? '')].map(([, [first, ...rest]]) => {
+        const others = rest.length === 0 ? '' : ` and ${rest.length} more`;
+        return `on ${describeNodes([first!])}${others}, ${problemOf(first!)?.Message}`;
+      }),
+  };
+}
+
+/** Tasks wait while no node can publish a new port of their service. */
+export function publishablePorts({ view, task }: PlacementRequest): NodeFilter | undefined {
+  const service = view.get('service', task.ServiceID);
+  const reason = service && whyNewPortFails(view, service);
+  return reason === undefined ? undefined : { isStatic: false, passes: () => false, explain: () => [reason] };
 }
 
 /** With a proxy, connections to published ports bypass the ingress network and are not encrypted. */

@@ -15,7 +15,13 @@ import {
 import { privilegesOf } from '../model/services/privilege-grants.ts';
 import { serviceOption } from '../model/services/service-options.ts';
 import type { NodeFilter, PlacementRequest } from './filter-types.ts';
-import { locality, meshProtocols, routingMesh } from './network-filters.ts';
+import {
+  locality,
+  meshProtocols,
+  publishablePorts,
+  routingMesh,
+  workingNetworks,
+} from './network-filters.ts';
 import { hostPortsOf, type NodeEntry } from './node-table.ts';
 import { groupBy, hasOrHave, nodes, whyUnable } from './phrases.ts';
 
@@ -31,6 +37,8 @@ const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | und
   routingMesh,
   meshProtocols,
   locality,
+  workingNetworks,
+  publishablePorts,
   processors,
   memory,
   genericResources,

@@ -4,7 +4,9 @@
  * `Private` is for managers only and never returned by the API. Stored objects are immutable: a change
  * creates a new one.
  */
+
 import type { User } from './access.ts';
+import type { HostNetwork } from './host-networks.ts';
 import type {
   ClusterId,
   ConfigId,
@@ -152,6 +154,10 @@ export interface NodeProblem {
   Message: string;
   NetworkID?: NetworkId;
   ServiceID?: ServiceId;
+  /** The service's port that the node can't publish, as `tcp/8080`. */
+  Port?: string;
+  /** The node gets no tasks on the network; without NetworkID, on any network between hosts. */
+  BlocksTasks?: true;
   /** When the node first reported it; RFC 3339. */
   Since: string;
 }
@@ -210,6 +216,8 @@ export interface ClusterNode extends Meta<NodeId> {
   ContainerAddresses?: ContainerAddress[];
   /** The problems that its data plane reported last; absent or empty: none. */
   Problems?: NodeProblem[];
+  /** The addresses, routes and resolvers of its host; absent for stock engines and older agents. */
+  HostNetworks?: readonly HostNetwork[];
   /** Present while the node is a member of the managers' group; kept by the leader. */
   ManagerStatus?: {
     Leader?: boolean;

@@ -106,3 +106,11 @@ export function familyOf(text: string): Family {
 export function subnetsOf(configs: readonly { Subnet?: string }[] | undefined): Subnet[] {
   return (configs ?? []).map((config) => parseSubnet(config.Subnet ?? '')).filter((one) => one !== undefined);
 }
+
+/** The MAC address that belongs to an IPv4 address, with or without prefix: the one that engines before 28 choose. */
+export function macAddressOf(ipv4: string): string {
+  const octets = hostOf(ipv4)
+    .split('.')
+    .map((part) => Number(part).toString(16).padStart(2, '0'));
+  return ['02', '42', ...octets].join(':');
+}

@@ -12,6 +12,7 @@ import type { WireAttachment, WireNetwork, WireTask } from '../../message-conver
 import { bridgeName, type DesiredNetwork, isIpv6, type ReadyNetwork } from '../desired-state.ts';
 
 const shortIdLength = 12;
+const swarmIngressName = 'ingress';
 const modes: Readonly<Record<string, string>> = {
   host: 'host',
   none: 'none',
@@ -79,9 +80,17 @@ export function isClusterNetwork(network: WireNetwork): boolean {
 }
 
 /**
- * The request for the engine's network for `network`. An existing network with its id keeps its name; a new
- * one gets the cluster network's name, followed by the id when another network has that name.
+ * The engine's name for a network of the cluster. An existing network with its id keeps its name. A new one gets the
+ * cluster network's name, followed by the id when another network has that name, or will have it as soon as the engine
+ * joins a Docker Swarm.
  */
+function engineName(id: string, name: string, existing: readonly ExistingNetwork[]): string {
+  const own = existing.find(({ labels }) => labels[networkIdLabel] === id);
+  const isTaken = name === swarmIngressName || existing.some((other) => other.name === name);
+  return own?.name ?? (isTaken ? `${name}.${id.slice(0, shortIdLength)}` : name);
+}
+
+/** The request for the engine's network for `network`. */
 export function engineNetwork(
   network: WireNetwork,
   existing: readonly ExistingNetwork[],
@@ -89,13 +98,12 @@ export function engineNetwork(
   const id = network.id ?? '';
   const name = network.spec?.annotations?.name || id;
   const own = existing.find(({ labels }) => labels[networkIdLabel] === id);
-  const isTaken = existing.some((other) => other.name === name);
   const labels: Record<string, string> = { [networkIdLabel]: id };
   for (const [key, value] of Object.entries(network.spec?.annotations?.labels ?? {})) {
     if (copiedLabels.test(key)) labels[key] = value;
   }
   return {
-    name: own?.name ?? (isTaken ? `${name}.${id.slice(0, shortIdLength)}` : name),
+    name: engineName(id, name, existing),
     labels: own?.labels ?? labels,
     subnets: (network.ipam?.configs ?? [])
       .filter(({ subnet }) => subnet !== undefined && subnet !== '')
@@ -166,7 +174,7 @@ const gatewayModeLabel = 'shoal.network.gateway-mode';
 const unprotected = 'nat-unprotected';
 
 /**
- * The request for the engine's network for an overlay; its name as in engineNetwork. `usesNftables`: the engine
+ * The request for the engine's network for an overlay. `usesNftables`: the engine
  * writes its rules with nftables. They drop packets from outside to ports that the engine did not publish itself,
  * and no rule of another table can prevent that. Packets from outside reach only the ingress network.
  */
@@ -186,11 +194,8 @@ export function overlayEngineNetwork(
     if (copiedLabels.test(key)) labels[key] = value;
   }
   const gateways = network.gateways.map((gateway) => gateway.replace(/\/\d+$/, ''));
-  const isTaken = existing.some(
-    (other) => other.name === network.name && other.labels[networkIdLabel] !== network.id,
-  );
   return {
-    name: isTaken ? `${network.name}.${network.id.slice(0, shortIdLength)}` : network.name,
+    name: engineName(network.id, network.name, existing),
     labels,
     subnets: network.subnets.map((subnet) => {
       const gateway = gateways.find((one) => isIpv6(one) === isIpv6(subnet));

@@ -41,7 +41,9 @@ const maxNameAttempts = 3;
 
 /** The part of the data plane that attaching tasks needs. */
 export interface OverlayNetworks {
-  network(id: string): Promise<ReadyNetwork>;
+  network(id: string, serviceId?: string): Promise<ReadyNetwork>;
+  /** The engine lacks a network that was ready. */
+  onMissingNetwork(): void;
   /**
    * Restores the iptables chains that `message`, an error of the engine, names as missing. Whether it
    * restored any: then the request can be retried.
@@ -112,7 +114,10 @@ export class TaskNetworks {
       wanted.attachments.map(async (attachment) => {
         const network = attachment.network!;
         if (this.#dataPlane !== undefined && isOverlay(network)) {
-          return overlayAttachment(attachment, await this.#dataPlane.network(network.id ?? ''));
+          return overlayAttachment(
+            attachment,
+            await this.#dataPlane.network(network.id ?? '', task.service_id),
+          );
         }
         const name = isClusterNetwork(network)
           ? await this.#ensure(network)
@@ -156,6 +161,7 @@ export class TaskNetworks {
   /** Clears the cache of the engine's networks, because one turned out to be missing. */
   forget(): void {
     this.#cache.clear();
+    this.#dataPlane?.onMissingNetwork();
   }
 
   /**
@@ -208,11 +214,13 @@ export class TaskNetworks {
    * Creates the engine's network for an overlay unless it exists; resolves with its name. Throws 'conflict'
    * while containers use one that was created when this node had other addresses, and when the engine still
    * has the bridge of a network that it no longer lists; then the error's details name that bridge. `onProblem`
-   * is called when published ports can't work because of how the network was created.
+   * is called when published ports can't work because of how the network was created, `beforeCreation` when the engine
+   * is about to create it.
    */
   async ensureOverlay(
     network: DesiredNetwork,
     onProblem: (message: string) => void = () => {},
+    beforeCreation?: () => Promise<void>,
   ): Promise<string> {
     const [existing, usesNftables] = await Promise.all([
       this.#engine.listNetworks({}),
@@ -220,7 +228,8 @@ export class TaskNetworks {
       network.isIngress && this.#engine.describe().then((engine) => engine.usesNftables),
     ]);
     const request = overlayEngineNetwork(network, existing, usesNftables);
-    for (const name of outdatedNetworks(network, request, existing)) {
+    const outdated = outdatedNetworks(network, request, existing);
+    for (const name of outdated) {
       if (await this.#engine.removeNetwork(name)) continue;
       throw new ShoalError(
         'conflict',
@@ -232,6 +241,9 @@ export class TaskNetworks {
       onProblem(gatewayModeMessage(unsuitable));
       return unsuitable;
     }
+    const removed = [...outdated, unsuitable];
+    if (removed.includes(request.name) || !existing.some(({ name }) => name === request.name))
+      await beforeCreation?.();
     await this.#engine.ensureNetwork(request).catch((error: unknown) => {
       const staleBridge = staleNetworkIn(messageOf(error), existing);
       if (staleBridge === undefined) throw error;

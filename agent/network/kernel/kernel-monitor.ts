@@ -22,6 +22,7 @@ const generation = /^# new generation \d+ by process \d+ \((.*)\)$/;
 const deletedLink = /^Deleted \d+: (?:vx\d+|shwg\d|shoal\d+)[:@]/;
 const changedVxlan = /^\d+: vx\d+[:@].* <([^>]*)>(.*)$/;
 const deletedAddress = /^Deleted (?:local )?(?!fe80:|multicast|broadcast)\S+ dev shoal\d+ /;
+const hostRoute = /^(?:Deleted )?(?:local )?(?:default|\d+\.\S+) (?!.*dev shoal\d+ )/;
 
 /** The name of the program that changed rules, from a line of `nft monitor`; undefined for other lines. */
 export function rulesChangedBy(line: string): string | undefined {
@@ -44,6 +45,8 @@ export interface KernelMonitorOptions {
   readonly log: Log;
   /** Another program may have changed our configuration. */
   readonly onChange: () => void;
+  /** An IPv4 route of the host's other interfaces was added or removed. */
+  readonly onHostRoute?: () => void;
 }
 
 export class KernelMonitor {
@@ -71,6 +74,7 @@ export class KernelMonitor {
       this.#schedule();
     });
     this.#follow('ip', ['-o', 'monitor', 'link', 'route'], (line) => {
+      if (hostRoute.test(line)) this.#options.onHostRoute?.();
       if (!isLoss(line)) return;
       this.#hasLost = true;
       this.#schedule();

@@ -4,9 +4,11 @@
  * cluster, it is changed to the engine's name for that network, the addresses that the managers reserved, and the
  * network's DNS servers. All other requests are forwarded unchanged.
  */
+
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { macAddressOf } from '../../../proto/syntax/ip-address.ts';
 import type { ApiHost, ContainerNetwork } from '../api-host.ts';
 import type { EngineClient, EngineResponse } from './engine-client.ts';
 import type { EngineNetwork } from './engine-networks.ts';
@@ -25,10 +27,13 @@ interface IpamConfig {
 export interface EndpointConfig {
   readonly IPAMConfig?: IpamConfig | null;
   readonly Aliases?: readonly string[] | null;
+  readonly MacAddress?: string | null;
 }
 
 /** The fields of the body of POST /containers/create that matter here. */
 interface ContainerCreate {
+  /** That of the first network, as clients before API 1.44 send it. */
+  readonly MacAddress?: string | null;
   readonly HostConfig?: { readonly NetworkMode?: string; readonly Dns?: readonly string[] | null } | null;
   readonly NetworkingConfig?: {
     readonly EndpointsConfig?: Readonly<Record<string, EndpointConfig | null>> | null;
@@ -63,7 +68,7 @@ export async function createContainer(
     const answer = await engine.request({
       method: 'POST',
       path: request.url ?? '',
-      body: JSON.stringify(withNetworks(body, attached)),
+      body: JSON.stringify(withNetworks(body, attached, request.url ?? '')),
     });
     for (const { made, release } of attached.values()) answer.status < 300 ? made() : release();
     send(response, answer.status, answer.json);
@@ -130,7 +135,7 @@ export async function attachOne(
     // The engine reports a network that neither has, and any network when this node has no data plane, in its own
     // words.
     const isUnknown = isShoalError(error, 'not-found') || isShoalError(error, 'failed-precondition');
-    if (id === undefined && isUnknown) return undefined;
+    if (id === undefined && isUnknown && error.details.network === undefined) return undefined;
     throw error;
   }
   throw new ShoalError(
@@ -139,7 +144,11 @@ export async function attachOne(
   );
 }
 
-/** The endpoint configuration for the engine: as requested, with the reserved addresses. */
+/**
+ * The endpoint configuration for the engine: as requested, with the reserved addresses. Engines since 28 would choose
+ * another MAC address at each start and announce it only then. After a reboot that is before the network reaches other
+ * hosts, whose containers would keep sending to the former one. So the MAC address is derived from the IP address.
+ */
 export function endpointConfigFor(network: ContainerNetwork, requested: EndpointConfig): EndpointConfig {
   const bare = network.addresses.map((address) => address.replace(/\/\d+$/, ''));
   const [IPv4Address, IPv6Address] = [
@@ -148,6 +157,7 @@ export function endpointConfigFor(network: ContainerNetwork, requested: Endpoint
   ];
   return {
     ...requested,
+    ...(IPv4Address ? { MacAddress: requested.MacAddress || macAddressOf(IPv4Address) } : {}),
     IPAMConfig: { ...(IPv4Address ? { IPv4Address } : {}), ...(IPv6Address ? { IPv6Address } : {}) },
   };
 }
@@ -162,17 +172,23 @@ function requestedNetworks({ HostConfig, NetworkingConfig }: ContainerCreate): s
 function withNetworks(
   body: ContainerCreate,
   attached: ReadonlyMap<string, ContainerNetwork>,
+  url: string,
 ): ContainerCreate {
   const mode = body.HostConfig?.NetworkMode ?? '';
   const endpoints: Record<string, EndpointConfig | null> = { ...body.NetworkingConfig?.EndpointsConfig };
   for (const [name, network] of attached) {
-    const requested = endpoints[name] ?? {};
+    const legacy = name === mode && body.MacAddress ? { MacAddress: body.MacAddress } : {};
+    const requested = { ...endpoints[name], ...(endpoints[name]?.MacAddress ? {} : legacy) };
     delete endpoints[name];
     endpoints[network.name] = endpointConfigFor(network, requested);
   }
   const servers = [...attached.values()].flatMap(({ nameservers }) => nameservers);
+  // For a client before API 1.44 the engine ignores the MAC addresses of endpoints.
+  const isOldClient = Number(/^\/v1\.(\d+)\//.exec(url)?.[1]) < 44;
+  const MacAddress = isOldClient && endpoints[attached.get(mode)?.name ?? '']?.MacAddress;
   return {
     ...body,
+    ...(MacAddress ? { MacAddress } : {}),
     HostConfig: {
       ...body.HostConfig,
       NetworkMode: attached.get(mode)?.name ?? mode,

@@ -26,6 +26,11 @@ export function clusterNetworkId(network: EngineNetwork): string | undefined {
   return network.Labels?.[networkIdLabel];
 }
 
+/** The name by which clients know an engine's network. Agents add the id to `ingress`, which a Docker Swarm needs. */
+export function shownName(network: EngineNetwork): string {
+  return network.Name === `ingress.${clusterNetworkId(network)?.slice(0, 12)}` ? 'ingress' : network.Name;
+}
+
 /** Forwards a client's request to the engine, with the client's body and API version, but another path. */
 export async function forwardRequest(
   engine: EngineClient,
@@ -82,5 +87,14 @@ export function clusterNetworkResponse(
 ): EngineNetwork & Record<string, unknown> {
   const { [networkIdLabel]: _clusterId, ...Labels } = network.Labels ?? {};
   const Ingress = membership.kind === 'worker' && membership.ingressNetworkId === id;
-  return { ...network, Id: id, Driver: 'overlay', Scope: 'swarm', Ingress, Options: {}, Labels };
+  return {
+    ...network,
+    Name: shownName(network),
+    Id: id,
+    Driver: 'overlay',
+    Scope: 'swarm',
+    Ingress,
+    Options: {},
+    Labels,
+  };
 }

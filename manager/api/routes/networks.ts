@@ -4,7 +4,7 @@ import type { NetworkId } from '../../../proto/objects/ids.ts';
 import { type Network, type NetworkSpec, networkIdLabel } from '../../../proto/objects/objects.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { newMeta } from '../../model/change.ts';
-import { describeSubnetConflict } from '../../model/networks/conflicts.ts';
+import { describeHostOverlap, describeSubnetConflict } from '../../model/networks/conflicts.ts';
 import { ingressNetwork } from '../../model/networks/network-attachment.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
@@ -17,6 +17,7 @@ import {
   engineNetworks,
   forwardRequest,
   sendEngineResponse,
+  shownName,
 } from '../engine/engine-networks.ts';
 import {
   checkFilters,
@@ -167,7 +168,9 @@ async function find(
     if (id === undefined) {
       return [{ id: network.Id, name: network.Name, found: { kind: 'engine', network } }];
     }
-    return cluster ? [] : [{ id, name: network.Name, found: { kind: 'local-only', local: network, id } }];
+    return cluster
+      ? []
+      : [{ id, name: shownName(network), found: { kind: 'local-only', local: network, id } }];
   });
   const ofCluster = (cluster?.networks ?? []).map((network): Candidate => {
     const found = { kind: 'cluster', network, local: localByClusterId.get(network.ID) } as const;
@@ -263,8 +266,7 @@ async function createNetwork(
     sendEngineResponse(await forwardRequest(engine, request, 'POST', '/networks/create'), response);
     return;
   }
-  const Id = await createClusterNetwork(host, engine, request, readNetworkCreate(raw));
-  response.status(201).json({ Id, Warning: '' });
+  response.status(201).json(await createClusterNetwork(host, engine, request, readNetworkCreate(raw)));
 }
 
 /** Networks with the overlay driver, a cluster scope or `Ingress` are the cluster's; all others are the engine's. */
@@ -295,7 +297,7 @@ async function createClusterNetwork(
   engine: EngineClient,
   request: Request,
   body: NetworkCreateRequest,
-): Promise<string> {
+): Promise<{ Id: string; Warning: string }> {
   const Spec = specOf(body);
   requireOwnStack(request, 'network', Spec);
   const cluster = await managedCluster(host, request);
@@ -320,7 +322,7 @@ async function createClusterNetwork(
   }
   const object = newNetwork(idMaker(host)<NetworkId>(), Spec);
   await commit(cluster, [{ op: 'create', kind: 'network', object }]);
-  return object.ID;
+  return { Id: object.ID, Warning: describeHostOverlap(cluster.store, Spec) ?? '' };
 }
 
 /** A new network. Its subnet is allocated later, unless the spec has one. */

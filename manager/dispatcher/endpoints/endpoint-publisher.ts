@@ -293,6 +293,7 @@ export class EndpointPublisher {
         for (const node of [event.object, ...(event.previous ? [event.previous] : [])]) {
           for (const id of networkIdsOf(node)) networks.add(id);
           for (const { NetworkID } of node.ContainerAddresses ?? []) networks.add(NetworkID);
+          for (const { ServiceID } of node.Problems ?? []) if (ServiceID) services.add(ServiceID);
         }
         // A node with a proxy is on no network. It is sent published services from now on.
         if (isProxy(event.object) && !(event.previous && isProxy(event.previous))) {
@@ -321,7 +322,8 @@ export class EndpointPublisher {
     this.#drains.confirmed(watcher.nodeId, watcher.confirmed);
     if (report.answer) this.#queries.onResponse(watcher.nodeId, report.answer);
     if (report.attachments_known) this.#attachments.request(watcher.nodeId, report.attachments ?? []);
-    if (report.problems_known) this.#problems.report(watcher.nodeId, report.problems ?? []);
+    if (report.problems_known)
+      this.#problems.report(watcher.nodeId, report.problems ?? [], report.host_networks);
   }
 
   /** A node's first update contains no changes, so it is not measured. */

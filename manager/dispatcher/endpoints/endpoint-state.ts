@@ -4,6 +4,7 @@
  * In: the store's view. Out: the items of an update. A task is an endpoint while it runs and is healthy on a node
  * with a data plane. When it is to stop, it is draining: it gets no new connections.
  */
+
 import type { OverlayContainer } from '../../../proto/generated/shoal/v1/OverlayContainer.ts';
 import type { OverlayEndpoint } from '../../../proto/generated/shoal/v1/OverlayEndpoint.ts';
 import type { OverlayNetwork } from '../../../proto/generated/shoal/v1/OverlayNetwork.ts';
@@ -23,6 +24,7 @@ import {
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { dataPlaneOf, hasDataPlane, isProxy } from '../../model/networks/data-plane.ts';
 import { clusterAttachments, ingressNetwork } from '../../model/networks/network-attachment.ts';
+import { whyNewPortFails } from '../../model/networks/node-obstacles.ts';
 import { isIngressPort } from '../../model/networks/published-ports.ts';
 import { serviceOption } from '../../model/services/service-options.ts';
 import type { View } from '../../model/view.ts';
@@ -153,8 +155,10 @@ export function serviceStateOf(view: View, id: ServiceId): OverlayService | unde
   const { Spec, Endpoint } = service;
   const attachments = clusterAttachments(view, Spec);
   const endpoints = view.find('task', 'service', id).flatMap((task) => endpointOf(view, service, task) ?? []);
+  const portFailure = whyNewPortFails(view, service);
   return {
     id,
+    ...(portFailure === undefined ? {} : { port_failure: portFailure }),
     name: Spec.Name,
     stack: Spec.Labels[stackLabel] ?? '',
     networks: attachments.map(({ network, config }) => ({

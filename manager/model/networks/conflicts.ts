@@ -1,6 +1,7 @@
 /** Describes conflicts of published ports and of subnets. Pure. */
+import { overlapWithHost } from '../../../proto/networks/host-overlap.ts';
 import type { NetworkId, ServiceId } from '../../../proto/objects/ids.ts';
-import type { NetworkSpec, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import type { ClusterNode, NetworkSpec, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { formatSubnet, overlaps, subnetsOf } from '../../../proto/syntax/ip-address.ts';
 import type { View } from '../view.ts';
 import { isIngressPort, portKey } from './published-ports.ts';
@@ -45,5 +46,36 @@ export function describeSubnetConflict(view: View, spec: NetworkSpec, self?: Net
       }
     }
   }
-  return undefined;
+  const nodes = view.list('node').filter(({ Status }) => Status.State !== 'down');
+  const refusals = hostOverlaps(nodes, spec).filter(({ isRefused }) => isRefused);
+  const isUseless = nodes.length > 0 && refusals.length === nodes.length;
+  return isUseless ? `${refusals[0]!.text}: choose another` : undefined;
+}
+
+/** A warning about a subnet of `spec` that overlaps the networks of some nodes' hosts; undefined when none does. */
+export function describeHostOverlap(view: View, spec: NetworkSpec): string | undefined {
+  const found = hostOverlaps(view.list('node'), spec);
+  const worst = found.find(({ isRefused }) => isRefused) ?? found[0];
+  if (worst === undefined) return undefined;
+  const effect = worst.isRefused
+    ? 'that node will run no tasks on this network'
+    : 'that host will not reach other machines in this subnet while it has tasks on this network';
+  return `${worst.text}: ${effect}${found.length > 1 ? ` (it overlaps on ${found.length} nodes)` : ''}`;
+}
+
+/** An entry for each node whose host's networks overlap a subnet of `spec`. */
+function hostOverlaps(
+  nodes: readonly ClusterNode[],
+  spec: NetworkSpec,
+): { text: string; isRefused: boolean }[] {
+  const subnets = subnetsOf(spec.IPAMOptions?.Configs);
+  return nodes.flatMap(({ ID, Description, HostNetworks = [] }) => {
+    const found = subnets.flatMap((subnet) => {
+      const overlap = overlapWithHost(subnet, HostNetworks);
+      if (overlap === undefined) return [];
+      const text = `on node ${Description.Hostname || ID}, subnet ${formatSubnet(subnet)} of network ${spec.Name} ${overlap.what}`;
+      return [{ text, isRefused: overlap.harm !== 'hides' }];
+    });
+    return found.find(({ isRefused }) => isRefused) ?? found[0] ?? [];
+  });
 }

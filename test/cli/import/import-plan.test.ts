@@ -101,8 +101,13 @@ describe('import: the request to the manager', () => {
   });
 
   it('reports subnets that a host could not have twice', () => {
-    assert.match(sharedSubnets(swarm(), ['10.0.0.0/8'])!.why, /networks front, ingress, host, lan/);
-    assert.equal(sharedSubnets(swarm(), ['10.128.0.0/16']), undefined);
+    assert.match(sharedSubnets(swarm(), ['10.0.0.0/16'], [])!.why, /networks front, ingress, host, lan/);
+    assert.match(
+      sharedSubnets(swarm(), ['10.0.0.0/8'], ['10.0.1.0/24'])!.why,
+      /networks front, ingress, host, lan/,
+    );
+    assert.equal(sharedSubnets(swarm(), ['10.0.0.0/8'], ['10.57.0.0/24']), undefined);
+    assert.equal(sharedSubnets(swarm(), ['10.128.0.0/16'], []), undefined);
   });
 
   it('accepts sockets and ports, and explains how to use ssh', () => {

@@ -37,8 +37,10 @@ describe('lab: an engine that changes to nftables', () => {
     );
   }
 
-  const gatewayMode = async () =>
-    (await host.engine('network', 'inspect', 'ingress', '--format', '{{json .Options}}')).stdout;
+  const gatewayMode = async () => {
+    const id = (await host.engine('network', 'ls', '-q', '--filter', 'name=ingress')).stdout.trim();
+    return (await host.engine('network', 'inspect', id, '--format', '{{json .Options}}')).stdout;
+  };
   const traced = async () =>
     (await host.shoal('network', 'trace', 'h1:8080').catch(({ stdout }) => ({ stdout }))).stdout;
 

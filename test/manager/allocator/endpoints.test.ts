@@ -5,7 +5,14 @@ import { vxlanIdsOf } from '../../../manager/allocator/ipam.ts';
 import type { Change } from '../../../manager/model/change.ts';
 import { addressCooldownMs } from '../../../manager/model/view.ts';
 import type { NetworkId, NodeId, ServiceId } from '../../../proto/objects/ids.ts';
-import type { Network, NetworkSpec, PortConfig, Service, Task } from '../../../proto/objects/objects.ts';
+import type {
+  Network,
+  NetworkSpec,
+  NodeProblem,
+  PortConfig,
+  Service,
+  Task,
+} from '../../../proto/objects/objects.ts';
 import { contains, hostOf, parseAddress, parseSubnet } from '../../../proto/syntax/ip-address.ts';
 import { makeCluster, makeNetwork, makeSpec, makeTask } from '../orchestrator/world/objects.ts';
 import { noIds, now, type SpecOver, servedService, World } from '../scheduler/world.ts';
@@ -302,6 +309,23 @@ describe('allocator: the nodes’ own addresses', () => {
     cluster.end('t2');
     cluster.assign('t1', 'h1');
     assert.deepEqual([cluster.task('t1').NodeID, cluster.nodeAddresses('h1')], ['h1', ['10.9.0.3/29']]);
+  });
+
+  it('are kept while the node fails to program the network, so that its agent goes on trying', () => {
+    const cluster = new Cluster({ a: {} });
+    cluster.node('h1').serve('web', ['a'], { EndpointSpec: { Mode: 'dnsrr' } });
+    cluster.tasks('web', ['t1']);
+    cluster.assign('t1', 'h1');
+    cluster.end('t1');
+    const addressesWith = (Problems: NodeProblem[]) => {
+      cluster.apply([{ op: 'merge', kind: 'node', id: 'h1' as NodeId, fields: { Problems } }]);
+      cluster.reconcile('node/h1', now + 2 * addressCooldownMs);
+      return cluster.nodeAddresses('h1');
+    };
+    assert.deepEqual(addressesWith([{ Message: 'no rules', BlocksTasks: true, Since: '' }]), [
+      '10.57.0.3/24',
+    ]);
+    assert.deepEqual(addressesWith([]), []);
   });
 
   it('are released when they have been unused for a while, or the network was removed', () => {

@@ -1,13 +1,14 @@
 import assert from 'node:assert/strict';
 import { NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule } from '../../../manager/scheduler/scheduler.ts';
-import type { NetworkId, NodeId } from '../../../proto/objects/ids.ts';
+import type { NetworkId, NodeId, ServiceId } from '../../../proto/objects/ids.ts';
 import {
   dataPlaneLabel,
   dataPlaneMissingLabel,
   encryptionLabel,
   engineIdLabel,
 } from '../../../proto/objects/node-labels.ts';
+import type { NodeProblem } from '../../../proto/objects/objects.ts';
 import { agentCapabilities, capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { type NodeOver, now, type SpecOver, World } from './world.ts';
 
@@ -233,4 +234,58 @@ describe('scheduler: data planes', () => {
     run(world);
     assert.deepEqual(places(world, 'web'), ['v2']);
   });
+});
+
+describe('scheduler: problems of nodes', () => {
+  const problem = (fields: Partial<NodeProblem>): NodeProblem => ({
+    Message: 'it fails',
+    Since: '',
+    ...fields,
+  });
+  const blocking = (network?: string) =>
+    problem({ BlocksTasks: true, ...(network && { NetworkID: network as NetworkId }) });
+  const withProblems = (...byNode: NodeProblem[][]) =>
+    byNode
+      .reduce(
+        (world, Problems, at) => world.node(`v${at + 1}`, { ...vxlan(`v${at + 1}`), Problems }),
+        new World(),
+      )
+      .network('app')
+      .network('ingress', 'overlay', { Ingress: true });
+
+  const ofNetworks: [string, NodeProblem, string[], string[]][] = [
+    ['avoids a node that can’t program the network', blocking('app'), ['app'], ['v2', 'v2']],
+    ['avoids a node that can’t program any network', blocking(), ['app'], ['v2', 'v2']],
+    ['uses such a node for tasks without networks', blocking(), [], ['v1', 'v2']],
+    ['uses a node whose problem is with another network', blocking('ingress'), ['app'], ['v1', 'v2']],
+    ['uses a node whose problem does not block tasks', problem({}), ['app'], ['v1', 'v2']],
+  ];
+  for (const [title, ofV1, networks, expected] of ofNetworks) {
+    it(title, () => {
+      const world = withProblems([ofV1], []).service('web', on(...networks));
+      world.waiting('web', 2, attached(...networks));
+      run(world);
+      assert.deepEqual(places(world, 'web').sort(), expected);
+    });
+  }
+
+  const held = problem({ ServiceID: 'web' as ServiceId, Port: 'tcp/8080' });
+  const unpublished = /^no suitable node .*no node can publish a port of the service: on node v1, it fails/;
+  const ofPorts: [string, NodeProblem[], boolean, RegExp][] = [
+    ['holds tasks while no node can publish a new port', [held], false, unpublished],
+    ['holds them when the other nodes have no ingress network', [blocking('ingress')], false, unpublished],
+    ['places them when one node can publish the port', [], false, /^v\d$/],
+    ['places them when the nodes lack different ports', [{ ...held, Port: 'tcp/9090' }], false, /^v\d$/],
+    ['places them when a task has run with the port', [held], true, /^v\d$/],
+  ];
+  for (const [title, ofV2, hasRun, expected] of ofPorts) {
+    it(title, () => {
+      const Ports = [{ TargetPort: 80, PublishedPort: 8080 }];
+      const world = withProblems([held], ofV2).service('web', { EndpointSpec: { Ports } });
+      if (hasRun) world.running('web', 'v1', attached('ingress'));
+      const [task] = world.waiting('web', 1, attached('ingress'));
+      run(world);
+      assert.match(world.placements('web')[task!.ID] ?? '', expected);
+    });
+  }
 });

@@ -189,6 +189,7 @@ describe('networks', () => {
       let mended = 0;
       networks.useDataPlane({
         network: async () => ({ name: 'front', nameservers: [] }),
+        onMissingNetwork: () => {},
         restoreEngineChains: async (heard) => {
           assert.equal(heard, words);
           mended += 1;
@@ -245,6 +246,7 @@ describe('a task that is stopped', () => {
     const networks = new TaskNetworks(engine, clock, silentLog);
     networks.useDataPlane({
       network: async () => ({ name: 'front', nameservers: [] }),
+      onMissingNetwork: () => {},
       restoreEngineChains: async () => false,
       waitForEmptyBacklog: async (pid) => {
         assert.ok(pid > 0);
@@ -374,7 +376,7 @@ describe('an overlay on an engine', () => {
       const remove = engine.removeNetwork.bind(engine);
       engine.removeNetwork = async () => false;
       assert.deepEqual(await ensure(), [undefined, undefined]);
-      assert.match(problems.join(), /published ports can't be reached .* ingress .* Drain this node/);
+      assert.match(problems.join(), /published ports can't be reached .* ingress\.\w{12} .* Drain this node/);
       engine.removeNetwork = remove;
       assert.deepEqual(await ensure(), ['nat-unprotected', 'nat-unprotected']);
       assert.equal((await engine.listNetworks({})).length, 1);

@@ -82,16 +82,30 @@ describe('api: containers on networks of the cluster', () => {
     assert.deepEqual([kept, released], [1, 0]);
     assert.deepEqual(made[0]?.path, '/v1.41/containers/create?name=one');
     assert.deepEqual(made[0]?.body, {
+      MacAddress: '02:42:0a:01:00:09',
       HostConfig: { NetworkMode: 'front.id1', Dns: ['10.1.0.254', '192.0.2.53'] },
       NetworkingConfig: {
         EndpointsConfig: {
           'front.id1': {
             Aliases: ['nick', '0123456789ab'],
             IPAMConfig: { IPv4Address: '10.1.0.9', IPv6Address: 'fd00::9' },
+            MacAddress: '02:42:0a:01:00:09',
           },
         },
       },
     });
+  });
+
+  it('keep a MAC address that the client chose', async () => {
+    const MacAddress = '02:00:00:00:00:07';
+    const HostConfig = { NetworkMode: 'front' };
+    await api.post('/v1.41/containers/create', { HostConfig, MacAddress });
+    await api.post('/v1.47/containers/create', {
+      HostConfig,
+      NetworkingConfig: { EndpointsConfig: { front: { MacAddress } } },
+    });
+    const sent = made.map(({ body }) => JSON.stringify(body).match(/02(:\w\w){5}/g));
+    assert.deepEqual(sent, [[MacAddress, MacAddress], [MacAddress]]);
   });
 
   it('find a network of the cluster also by its name and id in the engine', async () => {

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import {
+  hostNetworksOf,
   NodeProblems,
   problemsGapMs,
   problemsOf,
@@ -31,6 +32,26 @@ describe('the problems of a node', () => {
     assert.deepEqual(problemsOf([], [stored], now), [], 'one that ended disappears');
     const moved = problemsOf([{ ...port, service_id: 'other' }], [stored], now);
     assert.deepEqual(moved?.[0]?.ServiceID, 'other');
+  });
+
+  it('keep their time when they begin to block tasks', () => {
+    assert.deepEqual(problemsOf([{ ...port, blocks_tasks: true }], [stored], now), [
+      { ...stored, BlocksTasks: true },
+    ]);
+  });
+
+  it('come with the networks of its host, of which a limited number of valid ones is stored', () => {
+    const lan = { kind: 'address', address: '10.0.0.11/16', device: 'eth0' };
+    const reported = [
+      lan,
+      { kind: 'other', address: '10.1.0.1' },
+      { kind: 'route', address: 'x'.repeat(9_000) },
+    ];
+    const networks = hostNetworksOf(reported, undefined);
+    assert.deepEqual(networks, [{ Kind: 'address', Address: '10.0.0.11/16', Device: 'eth0' }]);
+    assert.equal(hostNetworksOf(reported, networks), undefined, 'nothing new');
+    assert.equal(hostNetworksOf([], networks), undefined, 'an older agent');
+    assert.equal(hostNetworksOf(Array(500).fill(lan), undefined)?.length, 64);
   });
 
   it('are limited, without duplicates, and an equal report changes nothing, whatever a node sends', () => {
