@@ -31,6 +31,8 @@ import type { KernelRules } from './network/capability-probe.ts';
 import { DataPlane, type DataPlaneOptions } from './network/data-plane.ts';
 import { DnsServer } from './network/dns/dns-server.ts';
 import { DnsSupervisor } from './network/dns/dns-supervisor.ts';
+import { HostResolver } from './network/dns/host-resolver.ts';
+import { TaskResolvers } from './network/dns/task-resolvers.ts';
 import { EndpointsWatch } from './network/endpoints-watch.ts';
 import type { Kernel } from './network/kernel/kernel.ts';
 import { ProxyDataPlane } from './network/proxy-data-plane.ts';
@@ -370,6 +372,8 @@ export class Agent {
       ready: (id) => plane.network(id),
       onChange: () => plane.onAttachments(),
       addressesInUse,
+      containersAt: async (addresses) => (await engine.containersAt?.(addresses)) ?? [],
+      onContainers: (containers) => dns.setContainers('others', containers),
     });
     const nodeId = (): string => this.#nodeId;
     const { namesProgram: program } = dataPlane;
@@ -380,7 +384,6 @@ export class Agent {
             ...{ program, clock, log, folder: runDir, version: packageVersion() },
             onLost: () => plane.onNamesLost(),
           });
-    networks.onNameservers((servers) => dns.setUpstreams(servers));
     const plane: DataPlane = new DataPlane({
       ...dataPlane,
       ...{ networks, clock, log, folder, nodeId, attachments, onProgrammed, dns },
@@ -388,7 +391,7 @@ export class Agent {
       hasContainers: async (desired) =>
         (await within(this.#options.clock, stopTimeoutMs, holdsContainers(desired, addressesInUse))) ?? true,
     });
-    networks.useDataPlane(plane);
+    networks.useDataPlane(plane, new TaskResolvers(dns, new HostResolver(clock)));
     this.#attachments = attachments;
     return plane;
   }

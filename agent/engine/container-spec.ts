@@ -45,9 +45,20 @@ export interface AttachedNetwork {
   readonly nameservers: readonly string[];
 }
 
+/** A resolv.conf that the agent gives a container, and the options that the engine is told instead. */
+export interface OwnResolvConf {
+  readonly target: string;
+  readonly text: string;
+  readonly engineOptions: readonly string[];
+}
+
 /** What a container is attached to: networks of the cluster, or one of the engine's own modes. */
 export type Attachment =
-  | { readonly kind: 'networks'; readonly networks: readonly AttachedNetwork[] }
+  | {
+      readonly kind: 'networks';
+      readonly networks: readonly AttachedNetwork[];
+      readonly resolvConf?: OwnResolvConf;
+    }
   | { readonly kind: 'mode'; readonly mode: string };
 
 /** A file of the host that appears in the container, read-only. */
@@ -161,6 +172,7 @@ function hostConfig(
   const spec = containerOf(task);
   const logDriver = task.spec?.log_driver ?? task.log_driver;
   const mode = attachment.kind === 'mode' ? attachment.mode : attachment.networks[0]?.name;
+  const resolvConf = attachment.kind === 'mode' ? undefined : attachment.resolvConf;
   return {
     ...resources(task),
     RestartPolicy: { Name: 'no' },
@@ -182,7 +194,7 @@ function hostConfig(
     GroupAdd: spec.groups ?? [],
     Dns: nameservers(attachment, spec.dns_config?.nameservers ?? []),
     DnsSearch: spec.dns_config?.search ?? [],
-    DnsOptions: spec.dns_config?.options ?? [],
+    DnsOptions: resolvConf?.engineOptions ?? spec.dns_config?.options ?? [],
     ExtraHosts: (spec.hosts ?? []).flatMap(extraHosts),
     CapAdd: spec.capability_add ?? [],
     CapDrop: spec.capability_drop ?? [],
@@ -263,13 +275,13 @@ function portBindings(
 }
 
 /**
- * The engine queries at most three, in order: the networks' own come first, because only they have the
- * services' names.
+ * The engine queries at most three, in order: the node's server comes first, because only it has the
+ * services' names. It answers for all of the task's networks on each of them.
  */
 function nameservers(attachment: Attachment, own: readonly string[]): readonly string[] {
   return attachment.kind === 'mode'
     ? own
-    : [...attachment.networks.flatMap((one) => one.nameservers), ...own];
+    : [...attachment.networks.flatMap((one) => one.nameservers).slice(0, 1), ...own];
 }
 
 function endpoints(attachment: Attachment): Record<string, unknown> {

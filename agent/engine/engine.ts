@@ -176,6 +176,19 @@ export interface EngineStorage {
   removeImage(image: StoredImage): Promise<void>;
 }
 
+/** A container as the DNS server has to know it. */
+export interface AddressedContainer {
+  readonly id: string;
+  readonly name: string;
+  readonly hostname: string;
+  readonly nameservers: readonly string[];
+  /** One for each of its networks. Addresses are without prefix. */
+  readonly endpoints: readonly {
+    readonly addresses: readonly string[];
+    readonly aliases: readonly string[];
+  }[];
+}
+
 export interface Engine {
   readonly execs: EngineExecs;
   readonly meter: EngineStats;
@@ -214,6 +227,8 @@ export interface Engine {
    * none.
    */
   addressesInUse?(): Promise<ReadonlySet<string>>;
+  /** The containers that have one of these addresses; absent where the engine has none. */
+  containersAt?(addresses: ReadonlySet<string>): Promise<readonly AddressedContainer[]>;
   listNetworks(
     labels: Readonly<Record<string, string>>,
   ): Promise<readonly { readonly name: string; readonly labels: Readonly<Record<string, string>> }[]>;

@@ -56,6 +56,8 @@ export interface Endpoint {
   readonly nodeId: string;
   readonly hostname: string;
   readonly slot: number;
+  /** The short id and the host name of its container; absent from managers of 0.2.0. */
+  readonly names?: readonly string[];
   /** Network id → its addresses there, without prefix, both families. */
   readonly addresses: Readonly<Record<string, readonly string[]>>;
   /** It gets no new connections. */
@@ -218,6 +220,7 @@ function endpointOf(wire: OverlayEndpoint): Endpoint {
     nodeId: wire.node_id ?? '',
     hostname: wire.hostname ?? '',
     slot: wire.slot ?? 0,
+    ...(wire.names?.length ? { names: wire.names } : {}),
     addresses: Object.fromEntries(addresses) as Record<string, readonly string[]>,
     isDraining: wire.is_draining === true,
     ...(wire.weight ? { weight: wire.weight } : {}),

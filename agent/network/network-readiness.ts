@@ -9,7 +9,7 @@ import {
   bridgeName,
   type DesiredDataPlane,
   type DesiredNetwork,
-  isIpv6,
+  nameserversOf,
   type ReadyNetwork,
 } from './desired-state.ts';
 
@@ -95,10 +95,7 @@ export class NetworkReadiness {
       }
       const name = names.get(network.id);
       if (name === undefined || !bridges.has(bridgeName(network))) continue;
-      const nameservers = network.gateways
-        .filter((one) => !isIpv6(one))
-        .map((one) => one.replace(/\/\d+$/, ''));
-      this.#ready.set(network.id, { name, nameservers, gateways: network.gateways });
+      this.#ready.set(network.id, { name, nameservers: nameserversOf(network), gateways: network.gateways });
     }
     for (const id of this.#ready.keys()) {
       if (desired.networks.some((network) => network.id === id)) continue;

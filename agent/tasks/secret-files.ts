@@ -11,7 +11,13 @@ import { isAbsolute, join } from 'node:path';
 import { promisify } from 'node:util';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { expand } from '../../proto/syntax/template.ts';
-import { containerOf, type FileMount, type NodeForTasks, templateValues } from '../engine/container-spec.ts';
+import {
+  type Attachment,
+  containerOf,
+  type FileMount,
+  type NodeForTasks,
+  templateValues,
+} from '../engine/container-spec.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { WireConfig, WireSecret, WireTask } from '../message-conversion.ts';
 
@@ -52,6 +58,13 @@ export interface TaskFiles {
   list(): Promise<readonly string[]>;
   /** Removes all files and the mount. */
   clear(): Promise<void>;
+}
+
+/** The files that a task needs for its networks. They follow its secrets and configs, which `rewrite` finds by position. */
+export function networkFiles(attachment: Attachment): PlannedFile[] {
+  if (attachment.kind === 'mode' || attachment.resolvConf === undefined) return [];
+  const { target, text } = attachment.resolvConf;
+  return [{ target, data: Buffer.from(text), uid: 0, gid: 0, mode: 0o644 }];
 }
 
 /** The versions of a task's secrets and configs as text, to be compared. */

@@ -18,11 +18,12 @@ import {
 import { createdContainer } from '../engine/created-container.ts';
 import type { ContainerRequest, ContainerState, Engine } from '../engine/engine.ts';
 import { type AgentStatus, desiredOf, type WireTask } from '../message-conversion.ts';
+import { isMissingNetwork } from '../network/bridge/bridge-plan.ts';
 import type { TaskNetworks } from '../network/bridge/task-networks.ts';
 import { HealthMonitor } from './health-monitor.ts';
 import { type Action, type ContainerView, type DesiredTask, nextAction } from './next-action.ts';
 import { ProgressReporter } from './progress-reporter.ts';
-import { filesNamedBy, planFiles, type TaskFiles, type TaskSecrets } from './secret-files.ts';
+import { filesNamedBy, networkFiles, planFiles, type TaskFiles, type TaskSecrets } from './secret-files.ts';
 import type { Semaphore } from './semaphore.ts';
 import { isWaiting, networkPrefix, unavailablePrefix } from './waiting-reasons.ts';
 
@@ -99,10 +100,8 @@ export class TaskController {
     this.#listener = listener;
     this.#progress = new ProgressReporter(options.clock, (message) => this.#reportProgress(message));
     this.#health = new HealthMonitor(options.engine.execs, options.clock, () => this.#inspectAgain());
-    if (view !== 'absent') {
-      options.networks.adopt(task);
-      this.#setView(view);
-    }
+    if (view !== 'absent') options.networks.adopt(task);
+    this.#setView(view);
   }
 
   get status(): AgentStatus {
@@ -294,9 +293,12 @@ export class TaskController {
     const { image = '', pull_options: pull } = containerOf(this.#task);
     const registryAuth = pull?.registry_auth || undefined;
     const planned = planFiles(this.#task, node, payloads);
+    const attached = this.#progress.during('joining its networks', networks.attach(this.#task));
+    const write = (more: typeof planned) =>
+      this.#progress.during('writing its secrets and configs', files.write(this.id, [...planned, ...more]));
     const work = [
-      this.#progress.during('joining its networks', networks.attach(this.#task)),
-      this.#progress.during('writing its secrets and configs', files.write(this.id, planned)),
+      attached,
+      attached.then(networkFiles).then(write),
       this.#progress.during(`pulling image ${image}`, engine.pull(image, registryAuth, signal)),
       dockerSocket?.attach(this.#task),
     ] as const;
@@ -455,6 +457,7 @@ export class TaskController {
     if (typeof view !== 'object') return;
     if (typeof before !== 'object' || before.id !== view.id || before.phase !== view.phase) {
       this.#listener.onContainer(view.id);
+      this.#options.networks.onContainer(this.#task, view);
     }
     const ports = view.ports.length > 0 ? view.ports : this.#status.ports;
     this.#status = {
@@ -511,8 +514,4 @@ export class TaskController {
     if (!isWaiting(this.#status.err)) return;
     this.#setStatus({ ...this.#status, err: '' });
   }
-}
-
-function isMissingNetwork(error: unknown): boolean {
-  return isShoalError(error) && /network .*not found/i.test(error.message);
 }

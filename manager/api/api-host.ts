@@ -180,8 +180,8 @@ export interface ContainerNetwork {
   readonly addresses: readonly string[];
   /** DNS servers that resolve the network's names. */
   readonly nameservers: readonly string[];
-  /** Call when the container exists: it keeps the addresses until it is removed. */
-  made(): void;
+  /** Call when the container exists: it keeps the addresses until it is removed. It may start when this resolves. */
+  made(): Promise<void>;
   /** Call when the container was not created: the addresses become free. */
   release(): void;
 }

@@ -23,6 +23,7 @@ import { ImagePuller, withTag } from '../image-puller.ts';
 import { jsonLines, logLines } from '../stream-decoder.ts';
 import { EngineConnection } from './connection.ts';
 import { type InspectAnswer, stateOf } from './container-state.ts';
+import { addressesInUse, containersAt } from './docker-addresses.ts';
 import { DockerApi, errorOf, type Modem } from './docker-api.ts';
 import { followEvents } from './docker-events.ts';
 import { DockerExecs } from './docker-execs.ts';
@@ -50,22 +51,6 @@ export interface DockerEngineOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log?: Log;
-}
-
-interface ListedContainer {
-  readonly NetworkSettings?: {
-    readonly Networks?: Readonly<
-      Record<
-        string,
-        | {
-            readonly IPAddress?: string;
-            readonly GlobalIPv6Address?: string;
-            readonly IPAMConfig?: { readonly IPv4Address?: string; readonly IPv6Address?: string } | null;
-          }
-        | undefined
-      >
-    >;
-  };
 }
 
 export class DockerEngine implements Engine {
@@ -296,20 +281,12 @@ export class DockerEngine implements Engine {
     return true;
   }
 
-  async addressesInUse(): Promise<ReadonlySet<string>> {
-    const containers = await this.#api.json<ListedContainer[]>({
-      method: 'GET',
-      path: '/containers/json',
-      query: { all: true },
-    });
-    const ends = containers.flatMap(({ NetworkSettings }) => Object.values(NetworkSettings?.Networks ?? {}));
-    const addresses = ends.flatMap((end) => [
-      end?.IPAddress,
-      end?.GlobalIPv6Address,
-      end?.IPAMConfig?.IPv4Address,
-      end?.IPAMConfig?.IPv6Address,
-    ]);
-    return new Set(addresses.filter((address): address is string => !!address));
+  addressesInUse(): Promise<ReadonlySet<string>> {
+    return addressesInUse(this.#api);
+  }
+
+  containersAt(addresses: ReadonlySet<string>) {
+    return containersAt(this.#api, addresses);
   }
 
   async listNetworks(labels: Readonly<Record<string, string>>) {

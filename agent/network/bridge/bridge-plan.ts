@@ -5,7 +5,7 @@
  * `encrypted` option has no effect on them.
  */
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
-import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { AttachedNetwork } from '../../engine/container-spec.ts';
 import type { EngineNetworkRequest } from '../../engine/engine.ts';
 import type { WireAttachment, WireNetwork, WireTask } from '../../message-conversion.ts';
@@ -280,11 +280,9 @@ export function networkIdsOf(task: WireTask): string[] {
   );
 }
 
-/** The addresses that `task` sends DNS queries from: `network id/address`, without prefix. */
-export function dnsClientsOf(task: WireTask): string[] {
-  return (task.networks ?? []).flatMap(({ network, addresses }) =>
-    (addresses ?? []).map((address) => `${network?.id ?? ''}/${address.replace(/\/\d+$/, '')}`),
-  );
+/** Whether the engine rejected a container because one of its networks does not exist. */
+export function isMissingNetwork(error: unknown): boolean {
+  return isShoalError(error) && /network .*not found/i.test(error.message);
 }
 
 /** Names of the engine's networks for cluster networks that are not among `usedIds`. */

@@ -10,13 +10,16 @@ import type { Attachment } from '../../../proto/generated/shoal/v1/Attachment.ts
 import type { AttachmentRequest } from '../../../proto/generated/shoal/v1/AttachmentRequest.ts';
 import { isErrorCode, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log, Random, Timer } from '../../../proto/runtime/runtime.ts';
+import type { AddressedContainer } from '../../engine/engine.ts';
 import { type DesiredDataPlane, isIpv6, type ReadyNetwork } from '../desired-state.ts';
+import type { LocalContainer } from '../dns/dns-zone.ts';
 
 const answerTimeoutMs = 10_000;
 const checkEveryMs = 10_000;
 /** The longest time from the managers' response until the container exists. */
 const creationTimeoutMs = 120_000;
 const idBytes = 12;
+const shortIdLength = 12;
 
 export interface AttachmentsOptions {
   readonly clock: Clock;
@@ -28,20 +31,24 @@ export interface AttachmentsOptions {
   readonly onChange: () => void;
   /** Addresses that the engine's containers have, or get again when they start, without prefix. */
   readonly addressesInUse: () => Promise<ReadonlySet<string>>;
+  readonly containersAt: (addresses: ReadonlySet<string>) => Promise<readonly AddressedContainer[]>;
+  /** Tells the DNS server of all attached containers. */
+  readonly onContainers: (containers: readonly LocalContainer[]) => Promise<void>;
 }
 
 /** A network for one container. */
 export interface ContainerNetwork extends ReadyNetwork {
   /** CIDR form. */
   readonly addresses: readonly string[];
-  /** To be called when the container exists: it has the addresses until it is removed. */
-  made(): void;
+  /** To be called when the container exists: it has the addresses until it is removed. Resolves when it can look up names. */
+  made(): Promise<void>;
   /** To be called when the container was not created. */
   release(): void;
 }
 
 interface Pending {
-  readonly request: AttachmentRequest;
+  request: AttachmentRequest;
+  networkId: string;
   readonly sinceMs: number;
   addresses: readonly string[];
   isSeen: boolean;
@@ -52,6 +59,9 @@ export class AttachmentRequests {
   readonly #options: AttachmentsOptions;
   readonly #pending = new Map<string, Pending>();
   #isRestored = false;
+  /** Whether containers were attached or removed since their names were read. */
+  #areNamesStale = false;
+  #namesRead: Promise<void> = Promise.resolve();
   #timer: Timer | undefined;
 
   constructor(options: AttachmentsOptions) {
@@ -61,9 +71,11 @@ export class AttachmentRequests {
   /** Checks periodically which containers still exist. */
   start(): void {
     this.#timer = this.#options.clock.after(checkEveryMs, () => {
-      void this.look().finally(() => {
-        if (this.#timer !== undefined) this.start();
-      });
+      void this.look()
+        .then(() => this.#readNames())
+        .finally(() => {
+          if (this.#timer !== undefined) this.start();
+        });
     });
   }
 
@@ -101,7 +113,7 @@ export class AttachmentRequests {
       };
       const request = { id, network, names: [...names] };
       const sinceMs = clock.monotonicMs();
-      this.#pending.set(id, { request, sinceMs, addresses: [], isSeen: false, respond });
+      this.#pending.set(id, { request, networkId: '', sinceMs, addresses: [], isSeen: false, respond });
       onChange();
     });
     try {
@@ -130,11 +142,19 @@ export class AttachmentRequests {
       if (!this.#isRestored && !this.#pending.has(id) && addresses.length > 0) {
         const sinceMs = this.#options.clock.monotonicMs();
         const request = { id, network, names: [] };
-        this.#pending.set(id, { request, sinceMs, addresses, isSeen: true, respond: undefined });
+        this.#pending.set(id, {
+          request,
+          networkId: network,
+          sinceMs,
+          addresses,
+          isSeen: true,
+          respond: undefined,
+        });
       }
       const pending = this.#pending.get(id);
       if (pending === undefined) continue;
       pending.addresses = addresses;
+      pending.networkId = network;
       if (addresses.length === 0 && problem === '') continue;
       pending.respond?.(response);
       pending.respond = undefined;
@@ -142,6 +162,8 @@ export class AttachmentRequests {
     if (this.#isRestored) return;
     this.#isRestored = true;
     this.#options.onChange();
+    this.#areNamesStale = true;
+    void this.#readNames();
   }
 
   /** Drops requests whose addresses no container has. Without an answer of the engine all of them stay. */
@@ -151,7 +173,7 @@ export class AttachmentRequests {
     try {
       const used = await addressesInUse();
       for (const [id, pending] of this.#pending) {
-        if (pending.addresses.some((address) => used.has(address.replace(/\/\d+$/, '')))) {
+        if (pending.addresses.some((address) => used.has(withoutPrefix(address)))) {
           pending.isSeen = true;
         } else if (pending.isSeen || clock.monotonicMs() - pending.sinceMs > creationTimeoutMs) {
           this.#release(id);
@@ -165,13 +187,58 @@ export class AttachmentRequests {
     }
   }
 
-  #markSeen(id: string): void {
+  #markSeen(id: string): Promise<void> {
     const pending = this.#pending.get(id);
     if (pending !== undefined) pending.isSeen = true;
+    this.#areNamesStale = true;
+    return this.#readNames();
+  }
+
+  /** After a failure the next periodic check tries again. */
+  #readNames(): Promise<void> {
+    this.#namesRead = this.#namesRead.then(async () => {
+      if (!this.#areNamesStale) return;
+      this.#areNamesStale = false;
+      await this.#updateNames().catch((error: unknown) => {
+        this.#areNamesStale = true;
+        this.#options.log.debug(
+          { reason: messageOf(error) },
+          'the names of attached containers could not be read',
+        );
+      });
+    });
+    return this.#namesRead;
+  }
+
+  /** Only the engine knows a container's id and host name, and which attachments belong to one container. */
+  async #updateNames(): Promise<void> {
+    const { containersAt, onContainers, onChange } = this.#options;
+    const pendingAt = new Map(
+      [...this.#pending.values()].flatMap((one) =>
+        one.addresses.map((at) => [withoutPrefix(at), one] as const),
+      ),
+    );
+    const found = pendingAt.size === 0 ? [] : await containersAt(new Set(pendingAt.keys()));
+    const containers: LocalContainer[] = [];
+    for (const { id, name, hostname, nameservers, endpoints } of found) {
+      const addresses: Record<string, string[]> = {};
+      for (const endpoint of endpoints) {
+        const pending = pendingAt.get(endpoint.addresses[0] ?? '');
+        if (pending === undefined) continue;
+        const names = new Set([name, ...endpoint.aliases, id.slice(0, shortIdLength), hostname || name]);
+        pending.request = { ...pending.request, names: [...names] };
+        addresses[pending.networkId] = pending.addresses.map(withoutPrefix);
+      }
+      containers.push({ addresses, nameservers });
+    }
+    if (containers.length > 0) onChange();
+    await onContainers(containers);
   }
 
   #release(id: string): void {
-    if (this.#pending.delete(id)) this.#options.onChange();
+    if (!this.#pending.delete(id)) return;
+    this.#areNamesStale = true;
+    this.#options.onChange();
   }
 }
 
@@ -193,6 +260,10 @@ export async function holdsContainers(
   } catch {
     return true;
   }
+}
+
+function withoutPrefix(address: string): string {
+  return address.replace(/\/\d+$/, '');
 }
 
 function familyOf(address: string): 'ipv4' | 'ipv6' {

@@ -9,13 +9,13 @@ import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/erro
 import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
 import type { ManagerKind } from '../../dispatcher-client.ts';
 import { type Attachment, taskIdLabel } from '../../engine/container-spec.ts';
-import type { Engine, EngineNetworkRequest } from '../../engine/engine.ts';
+import type { ContainerState, Engine, EngineNetworkRequest } from '../../engine/engine.ts';
 import type { WireNetwork, WireTask } from '../../message-conversion.ts';
 import type { DesiredNetwork, ReadyNetwork } from '../desired-state.ts';
+import type { TaskResolvers } from '../dns/task-resolvers.ts';
 import {
   attachedNetwork,
   bridgesOf,
-  dnsClientsOf,
   engineNetwork,
   isClusterNetwork,
   isOverlay,
@@ -67,15 +67,7 @@ export class TaskNetworks {
   readonly #log: Log;
   /** Task id → ids of the cluster networks it uses. */
   readonly #uses = new Map<string, readonly string[]>();
-  /**
-   * Task id → the addresses that it sends DNS queries from, as `network id/address`, and the DNS servers that
-   * its service sets.
-   */
-  readonly #nameservers = new Map<
-    string,
-    { readonly clients: readonly string[]; readonly servers: readonly string[] }
-  >();
-  #onNameservers: (servers: ReadonlyMap<string, readonly string[]>) => void = () => {};
+  #resolvers: TaskResolvers | undefined;
   readonly #cache = new Map<string, CachedNetwork>();
   readonly #creating = new Map<string, Promise<string>>();
   #pruneTimer: Timer | undefined;
@@ -91,8 +83,9 @@ export class TaskNetworks {
     this.#log = log;
   }
 
-  /** From now on `dataPlane` provides the networks between hosts. */
-  useDataPlane(dataPlane: OverlayNetworks): void {
+  /** From now on `dataPlane` provides the networks between hosts, and `resolvers` their names. */
+  useDataPlane(dataPlane: OverlayNetworks, resolvers?: TaskResolvers): void {
+    this.#resolvers = resolvers;
     this.#dataPlane = dataPlane;
   }
 
@@ -125,36 +118,28 @@ export class TaskNetworks {
         return attachedNetwork(task, attachment, name);
       }),
     );
-    return { kind: 'networks', networks };
+    if (!networks.some(({ nameservers }) => nameservers.length > 0)) return { kind: 'networks', networks };
+    await this.#resolvers?.add(task);
+    const resolvConf = await this.#resolvers?.resolvConfOf(task);
+    return { kind: 'networks', networks, ...(resolvConf && { resolvConf }) };
   }
 
   /** Records that `task`, whose container exists, uses its networks. */
   adopt(task: WireTask): void {
     this.#uses.set(task.id ?? '', networkIdsOf(task));
-    const servers = task.spec?.container?.dns_config?.nameservers ?? [];
-    if (servers.length === 0) return;
-    this.#nameservers.set(task.id ?? '', { clients: dnsClientsOf(task), servers });
-    this.#notifyNameservers();
   }
 
-  /**
-   * Sets the listener for changes of the DNS servers that services set (`--dns`), by `network id/address` of
-   * their tasks.
-   */
-  onNameservers(listener: (servers: ReadonlyMap<string, readonly string[]>) => void): void {
-    this.#onNameservers = listener;
-  }
-
-  #notifyNameservers(): void {
-    const all = [...this.#nameservers.values()];
-    this.#onNameservers(new Map(all.flatMap(({ clients, servers }) => clients.map((end) => [end, servers]))));
+  /** To be called when the task's container is found, starts or ends. Once it has ended, its addresses may be used again. */
+  onContainer(task: WireTask, { phase, health }: ContainerState): void {
+    if (phase === 'exited' || phase === 'dead') this.#resolvers?.remove(task.id ?? '');
+    else void this.#resolvers?.add(task, health !== 'none');
   }
 
   /** Records that the task's container is gone. */
   release(taskId: string): void {
     const used = this.#uses.get(taskId);
     this.#uses.delete(taskId);
-    if (this.#nameservers.delete(taskId)) this.#notifyNameservers();
+    this.#resolvers?.remove(taskId);
     if (used !== undefined && used.length > 0) this.pruneSoon();
   }
 

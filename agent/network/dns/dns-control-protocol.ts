@@ -6,9 +6,7 @@ import type { Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import type { DesiredDataPlane } from '../desired-state.ts';
-
-/** Upstream servers by DNS client, which is `network id/address`. */
-export type UpstreamsByClient = readonly (readonly [end: string, servers: readonly string[]])[];
+import type { ContainerKind, LocalContainer } from './dns-zone.ts';
 
 /** What the agent sends. Each message but `end` gets the response `done` with the same id. */
 export type SupervisorMessage =
@@ -16,7 +14,13 @@ export type SupervisorMessage =
   | { readonly kind: 'state'; readonly id: number; readonly desired: DesiredDataPlane }
   /** As `state`: the previous state with this update applied. */
   | { readonly kind: 'update'; readonly id: number; readonly update: EndpointsUpdate }
-  | { readonly kind: 'servers'; readonly id: number; readonly servers: UpstreamsByClient }
+  /** Replace this node's containers of one kind. */
+  | {
+      readonly kind: 'containers';
+      readonly id: number;
+      readonly of: ContainerKind;
+      readonly containers: readonly LocalContainer[];
+    }
   /** Listen on the addresses of the state; `done` lists those that can't be opened. */
   | { readonly kind: 'listen'; readonly id: number }
   /** Close everything and exit; the connection closes when that is done. */

@@ -84,8 +84,8 @@ export class DnsProcess {
       case 'update':
         await this.#setState(withUpdate(this.#desired, message.update));
         break;
-      case 'servers':
-        this.#dns.setUpstreams(new Map(message.servers));
+      case 'containers':
+        await this.#dns.setContainers(message.of, message.containers);
         break;
       case 'listen':
         problems = await this.#dns.listen(this.#desired);

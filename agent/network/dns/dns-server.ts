@@ -1,38 +1,37 @@
 /**
- * The DNS server of a node's networks. It listens on the node's own address of each network, port 53, and
- * gets the queries that the engine's resolver in each container forwards. In: the desired state. Out:
- * responses (dns-zone.ts decides on them). Queries for other names are forwarded to the client's own upstream
- * servers, else to the host's; names of the cluster are never forwarded.
+ * The DNS server of a node's networks. It listens on the node's own address of each network, and gets the queries that
+ * the engine's resolver in each container forwards. In: the desired state and this node's containers. Out: responses
+ * (dns-zone.ts decides on them). Queries for other names are forwarded to the client's own upstream servers, else to
+ * those of the engine or the host.
  */
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
-import { readFile } from 'node:fs/promises';
 import { createConnection, createServer, type Server, type Socket as TcpSocket } from 'node:net';
 import packet from 'dns-packet';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
-import { type DesiredDataPlane, dnsServerPort, emptyDataPlane, isIpv6 } from '../desired-state.ts';
-import { type Answer, DnsZone, type NameRecord, type QuestionType } from './dns-zone.ts';
+import {
+  type DesiredDataPlane,
+  dnsServerPort,
+  emptyDataPlane,
+  isIpv6,
+  nameserversOf,
+} from '../desired-state.ts';
+import { encodeAnswer, encodeFailure, isFailure, typeOf } from './dns-messages.ts';
+import { type ContainerKind, DnsZone, type LocalContainer } from './dns-zone.ts';
+import { HostResolver } from './host-resolver.ts';
 
 const dnsPort = 53;
-/** Short, because the addresses of a name change with each task. */
-const ttlSeconds = 5;
 const upstreamTimeoutMs = 2_000;
 /** Clients send their queries at once, so a connection is closed after this time. */
 const tcpTimeoutMs = 10_000;
-const plainUdpBytes = 512;
-const flagAuthoritative = packet.AUTHORITATIVE_ANSWER;
-const flagTruncated = packet.TRUNCATED_RESPONSE;
-const flagRecursion = packet.RECURSION_AVAILABLE | packet.RECURSION_DESIRED;
-const codeNotExisting = 3;
-const codeServerFailure = 2;
 
 export interface DnsOptions {
   readonly clock: Clock;
   readonly log: Log;
-  /** The port to listen on; absent: 53. */
+  /** The port to listen on; absent: dnsServerPort. */
   readonly port?: number;
-  /** Addresses of the host's own DNS servers; absent: read from /etc/resolv.conf. */
+  /** Addresses of the default upstream servers; absent: those of the engine or the host. */
   readonly upstreams?: () => Promise<readonly string[]>;
 }
 
@@ -48,8 +47,8 @@ export interface DnsResponder {
    * be opened, in words.
    */
   listen(desired: DesiredDataPlane): Promise<readonly string[]>;
-  /** Sets the upstream servers that replace the host's own, by DNS client (`network id/address`). */
-  setUpstreams(servers: ReadonlyMap<string, readonly string[]>): void;
+  /** Replaces this node's containers of one kind. Resolves when they are in use, or on a timeout. */
+  setContainers(kind: ContainerKind, containers: readonly LocalContainer[]): Promise<void>;
   /** To be called when this process ends; a separate DNS process keeps running. */
   stop(): void;
   /** Stops answering queries, in a separate process too. */
@@ -58,7 +57,6 @@ export interface DnsResponder {
 
 interface Listener {
   readonly networkId: string;
-  readonly isInternal: boolean;
   readonly udp: Socket;
   readonly tcp: Server;
 }
@@ -70,10 +68,12 @@ export class DnsServer implements DnsResponder {
   readonly #listeners = new Map<string, Listener>();
   readonly #zone = new DnsZone();
   #latest: DesiredDataPlane = emptyDataPlane;
-  #upstreams: ReadonlyMap<string, readonly string[]> = new Map();
+  readonly #hostServers: () => Promise<readonly string[]>;
 
   constructor(options: DnsOptions) {
     this.#options = options;
+    const host = new HostResolver(options.clock);
+    this.#hostServers = options.upstreams ?? (async () => (await host.settings()).nameservers);
   }
 
   setState(desired: DesiredDataPlane): Promise<void> {
@@ -81,8 +81,9 @@ export class DnsServer implements DnsResponder {
     return Promise.resolve();
   }
 
-  setUpstreams(servers: ReadonlyMap<string, readonly string[]>): void {
-    this.#upstreams = servers;
+  setContainers(kind: ContainerKind, containers: readonly LocalContainer[]): Promise<void> {
+    this.#zone.setContainers(kind, containers);
+    return Promise.resolve();
   }
 
   /** The addresses that it listens on. */
@@ -96,18 +97,18 @@ export class DnsServer implements DnsResponder {
    */
   async listen(desired: DesiredDataPlane): Promise<string[]> {
     const expected = new Map(
-      desired.networks.flatMap(({ id, gateways, isInternal }) =>
-        gateways.map((gateway) => [gateway.replace(/\/\d+$/, ''), { id, isInternal }] as const),
+      desired.networks.flatMap((network) =>
+        nameserversOf(network).map((address) => [address, network.id] as const),
       ),
     );
     for (const [address, listener] of this.#listeners) {
-      if (expected.get(address)?.id !== listener.networkId) this.#close(address, listener);
+      if (expected.get(address) !== listener.networkId) this.#close(address, listener);
     }
     const problems: string[] = [];
-    for (const [address, { id, isInternal }] of expected) {
+    for (const [address, id] of expected) {
       if (this.#listeners.has(address)) continue;
       try {
-        this.#listeners.set(address, await this.#listen(address, id, isInternal));
+        this.#listeners.set(address, await this.#listen(address, id));
       } catch (error) {
         problems.push(
           `DNS queries can't be answered on ${address} port ${dnsServerPort}: ${messageOf(error)}`,
@@ -133,9 +134,9 @@ export class DnsServer implements DnsResponder {
     tcp.close();
   }
 
-  async #listen(address: string, networkId: string, isInternal: boolean): Promise<Listener> {
+  async #listen(address: string, networkId: string): Promise<Listener> {
     const port = this.#options.port ?? dnsServerPort;
-    const udp = createSocket(isIpv6(address) ? 'udp6' : 'udp4');
+    const udp = createSocket('udp4');
     const tcp = createServer({ allowHalfOpen: true });
     try {
       await new Promise<void>((resolve, reject) => {
@@ -155,7 +156,7 @@ export class DnsServer implements DnsResponder {
       this.#options.log.warn({ address, reason: error.message }, 'a socket of the DNS server failed');
     udp.on('error', logError);
     tcp.on('error', logError);
-    const listener = { networkId, isInternal, udp, tcp };
+    const listener = { networkId, udp, tcp };
     udp.on('message', (message, remote) => this.#onDatagram(listener, message, remote));
     tcp.on('connection', (socket) => this.#onConnection(listener, socket));
     return listener;
@@ -186,7 +187,7 @@ export class DnsServer implements DnsResponder {
   }
 
   async #handle(
-    { networkId, isInternal }: Listener,
+    { networkId }: Listener,
     message: Buffer,
     source: string,
     transport: 'udp' | 'tcp',
@@ -200,29 +201,22 @@ export class DnsServer implements DnsResponder {
     }
     const question = query.questions?.[0];
     if (query.type !== 'query' || question === undefined) return;
-    const address = source.replace(/^::ffff:/, '');
+    const client = { networkId, address: source };
     // The zone is updated only when it is queried: during a rollout, changes are more frequent than queries.
     this.#zone.follow(this.#latest);
-    const answer = this.#zone.answer(
-      { name: question.name, type: typeOf(question.type) },
-      { networkId, address },
-    );
+    const answer = this.#zone.answer({ name: question.name, type: typeOf(question.type) }, client);
     if (answer.kind !== 'foreign') {
-      reply(encodeAnswer(query, answer, transport));
+      reply(encodeAnswer(query, answer.kind === 'records' ? answer.records : [], transport));
       return;
     }
-    if (isInternal) {
-      reply(encodeCode(query, codeNotExisting));
-      return;
-    }
-    const own = this.#upstreams.get(`${networkId}/${address}`) ?? [];
-    const servers = own.length > 0 ? own : await (this.#options.upstreams ?? hostUpstreams)();
-    reply((await this.#forward(servers, message, transport)) ?? encodeCode(query, codeServerFailure));
+    const upstreams = this.#zone.upstreamsOf(client);
+    const servers = upstreams === 'host' ? await this.#hostServers() : upstreams;
+    reply((await this.#forward(servers, message, transport)) ?? encodeFailure(query));
   }
 
   /**
-   * The first response of `servers`, which are tried in order with a timeout each; undefined when none
-   * responds.
+   * The first response of `servers`, which are tried in order with a timeout each; undefined when all
+   * of them fail.
    */
   async #forward(
     servers: readonly string[],
@@ -232,7 +226,7 @@ export class DnsServer implements DnsResponder {
     for (const server of servers) {
       if (this.#listeners.has(server)) continue;
       const answer = await this.#ask(server, message, transport);
-      if (answer !== undefined) return answer;
+      if (answer !== undefined && !isFailure(answer)) return answer;
     }
     return undefined;
   }
@@ -296,63 +290,4 @@ function lengthOf(message: Buffer): Buffer {
   const length = Buffer.alloc(2);
   length.writeUInt16BE(message.length);
   return length;
-}
-
-async function hostUpstreams(): Promise<readonly string[]> {
-  const text = await readFile('/etc/resolv.conf', 'utf8').catch(() => '');
-  return [...text.matchAll(/^nameserver\s+(\S+)/gm)].map(([, address]) => address!);
-}
-
-function typeOf(type: string): QuestionType {
-  return type === 'A' || type === 'AAAA' || type === 'SRV' || type === 'PTR' ? type : 'other';
-}
-
-function encodeAnswer(query: packet.Packet, answer: Answer, transport: 'udp' | 'tcp'): Buffer {
-  const name = query.questions?.[0]?.name ?? '';
-  const records = answer.kind === 'records' ? answer.records : [];
-  const encode = (answers: packet.Answer[], flags: number) =>
-    packet.encode({
-      type: 'response',
-      id: query.id ?? 0,
-      flags: flagAuthoritative | flagRecursion | flags,
-      questions: query.questions ?? [],
-      answers,
-    });
-  const whole = encode(
-    records.map((record) => toPacket(name, record)),
-    0,
-  );
-  const limit = transport === 'tcp' ? Number.POSITIVE_INFINITY : udpLimit(query);
-  // Truncated, so that the client repeats the query over TCP.
-  return whole.length <= limit ? whole : encode([], flagTruncated);
-}
-
-function encodeCode(query: packet.Packet, code: number): Buffer {
-  return packet.encode({
-    type: 'response',
-    id: query.id ?? 0,
-    flags: flagRecursion | code,
-    questions: query.questions ?? [],
-  });
-}
-
-/** The longest response over UDP: what the client announced (EDNS), else 512 bytes. */
-function udpLimit(query: packet.Packet): number {
-  const option = query.additionals?.find(({ type }) => type === 'OPT') as
-    | { udpPayloadSize?: number }
-    | undefined;
-  return Math.max(plainUdpBytes, option?.udpPayloadSize ?? 0);
-}
-
-function toPacket(name: string, record: NameRecord): packet.Answer {
-  const common = { name, ttl: ttlSeconds, class: 'IN' as const };
-  if (record.type === 'SRV') {
-    return {
-      ...common,
-      type: 'SRV',
-      data: { target: record.target, port: record.port, priority: 0, weight: 0 },
-    };
-  }
-  if (record.type === 'PTR') return { ...common, type: 'PTR', data: record.target };
-  return { ...common, type: record.type, data: record.address };
 }

@@ -12,14 +12,9 @@ import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/Endpoint
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, within } from '../../../proto/runtime/runtime.ts';
 import { type DesiredDataPlane, emptyDataPlane } from '../desired-state.ts';
-import {
-  onLines,
-  type ProcessMessage,
-  type SupervisorMessage,
-  sendLine,
-  type UpstreamsByClient,
-} from './dns-control-protocol.ts';
+import { onLines, type ProcessMessage, type SupervisorMessage, sendLine } from './dns-control-protocol.ts';
 import type { DnsResponder } from './dns-server.ts';
+import type { ContainerKind, LocalContainer } from './dns-zone.ts';
 
 /** Programming rules waits no longer than this for the DNS process. */
 const stateTimeoutMs = 1_000;
@@ -52,8 +47,8 @@ export class DnsSupervisor implements DnsResponder {
   #predecessors: readonly Link[] = [];
   #opening: Promise<Link> | undefined;
   #desired: DesiredDataPlane = emptyDataPlane;
-  /** Undefined until this process knows them; until then the DNS process keeps those that it has. */
-  #upstreams: UpstreamsByClient | undefined;
+  /** A kind is missing until this process knows it; until then the DNS process keeps what it has. */
+  readonly #containers = new Map<ContainerKind, readonly LocalContainer[]>();
   #isStopped = false;
 
   constructor(options: DnsSupervisorOptions) {
@@ -66,9 +61,9 @@ export class DnsSupervisor implements DnsResponder {
     return this.#sendState(update !== undefined && this.#link?.sentState === before ? update : undefined);
   }
 
-  setUpstreams(servers: ReadonlyMap<string, readonly string[]>): void {
-    this.#upstreams = [...servers];
-    this.#sendUpstreams();
+  setContainers(kind: ContainerKind, containers: readonly LocalContainer[]): Promise<void> {
+    this.#containers.set(kind, containers);
+    return this.#sendContainers(kind, containers);
   }
 
   async listen(desired: DesiredDataPlane): Promise<readonly string[]> {
@@ -130,9 +125,10 @@ export class DnsSupervisor implements DnsResponder {
     await within(this.#options.clock, stateTimeoutMs, link.ask(message)).catch(() => {});
   }
 
-  #sendUpstreams(): void {
-    if (this.#upstreams === undefined) return;
-    this.#link?.ask({ kind: 'servers', servers: this.#upstreams }).catch(() => {});
+  async #sendContainers(of: ContainerKind, containers: readonly LocalContainer[]): Promise<void> {
+    const sent = this.#link?.ask({ kind: 'containers', of, containers });
+    // If it has ended, `listen` sends them to the next one.
+    if (sent !== undefined) await within(this.#options.clock, listenTimeoutMs, sent).catch(() => {});
   }
 
   /** A process that has the newest state: the one that is connected, one that is running, or a new one. */
@@ -143,7 +139,7 @@ export class DnsSupervisor implements DnsResponder {
     const reusable = running.find((one) => one.version === version);
     const link = reusable ?? (await this.#start());
     this.#link = link;
-    this.#sendUpstreams();
+    for (const [kind, containers] of this.#containers) void this.#sendContainers(kind, containers);
     await this.#sendState(undefined);
     this.#predecessors = running.filter((other) => other !== link);
     void link.closed.then(() => {

@@ -2,23 +2,30 @@
  * The DNS names of services, their tasks and nodes, as a client may see them. Pure: dns-server.ts has the
  * sockets.
  *
- * In: the desired state, a question, and the client (network and source address, which identify it exactly,
- * because the engine's resolver forwards queries from within the container's namespace). Out: records, or
- * that the name is foreign: not one of the cluster. Only names on the client's own networks are answered,
- * except the ingress network: it only carries connections to published ports, and services that share no
- * other network can't see each other's names. The networks of a task are those of its service's endpoint; a
- * client that is no endpoint (a plain container on the network) sees only the network that it asks on.
+ * In: the desired state, this node's containers, a question, and the client (network and source address, which
+ * identify it exactly, because the engine's resolver forwards queries from within the container's namespace). Out:
+ * records, or that the name is foreign: not one of the cluster. Only names on the client's own networks are answered,
+ * except the ingress network: it only carries connections to published ports, and services that share no other network
+ * can't see each other's names. As in Docker, the first network that has a name answers for it, and each name can be
+ * followed by that of a network.
  *
  *     web, an alias, app_web          the service's virtual addresses, or its tasks' in dnsrr mode
  *     tasks.web                       the addresses of all its tasks
  *     web.3, web.3.<task id>          one task's; web.<host name>: those on that node
  *     _80._tcp.web, _<port name>…     SRV: port and task of each of them
- *     a container's own name          the address of one that is no task, on a network that allows it
+ *     a container's id or host name   its address; the same for name and aliases of a container that is no task
  *     10.2.0.192.in-addr.arpa         PTR: the task or service of an address
  */
-import { type DesiredDataPlane, type DesiredService, type Endpoint, isIpv6 } from '../desired-state.ts';
+import {
+  type DesiredDataPlane,
+  type DesiredNetwork,
+  type DesiredService,
+  type Endpoint,
+  isIpv6,
+  nameserversOf,
+} from '../desired-state.ts';
 
-export type QuestionType = 'A' | 'AAAA' | 'SRV' | 'PTR' | 'other';
+export type QuestionType = 'A' | 'AAAA' | 'SRV' | 'PTR' | 'MX' | 'other';
 
 export interface Question {
   readonly name: string;
@@ -45,178 +52,231 @@ export interface DnsClient {
   readonly address: string;
 }
 
-interface Named {
-  readonly service: DesiredService;
-  readonly networkId: string;
+/** A container of this node, from before its start. The managers only tell of tasks that are running and healthy. */
+export interface LocalContainer {
+  /** Network id → its addresses there, without prefix. */
+  readonly addresses: Readonly<Record<string, readonly string[]>>;
+  /** The DNS servers that it has for other names (`--dns`). */
+  readonly nameservers: readonly string[];
+  /** The id of its service, if it is a task with a health check. */
+  readonly checkedServiceId?: string;
 }
+
+/** Each kind of local containers is known, and replaced, separately. */
+export type ContainerKind = 'tasks' | 'others';
+
+/** What one network has of a name; undefined: nothing. */
+type Lookup<T> = (name: string, network: DesiredNetwork) => readonly T[] | undefined;
+
+const foreign: Answer = { kind: 'foreign' };
 
 /** Indexes of a desired state's names and addresses; updating them costs only what has changed. */
 export class DnsZone {
-  /** Network id → lower-case name → services of that name there. */
-  readonly #services = new Map<string, Map<string, Named[]>>();
-  /** Network id → address → its name. */
-  readonly #reverse = new Map<string, Map<string, string>>();
-  /** `network id/address` → ids of all networks of the task with that address. */
-  readonly #networksOf = new Map<string, readonly string[]>();
-
-  /** Network id → lower-case name → addresses of a container that is no task. */
-  readonly #containers = new Map<string, Map<string, readonly string[]>>();
-  /** Ingress networks, where no names are answered. */
-  #ingress: ReadonlySet<string> = new Set();
+  /** By network id and lower-case name or alias. */
+  readonly #services = new Multimap<DesiredService>();
+  /** By network id and lower-case container id or host name. */
+  readonly #tasks = new Multimap<Endpoint>();
+  /** By network id and address. */
+  readonly #taskAt = new Multimap<Endpoint>();
+  readonly #serviceAt = new Multimap<DesiredService>();
+  /** Containers that are no tasks: their addresses by lower-case name, and their names by address. */
+  #containers = new Multimap<string>();
+  #containerAt = new Multimap<string>();
+  readonly #local = { tasks: new Multimap<LocalContainer>(), others: new Multimap<LocalContainer>() };
+  /** In the order in which they answer. */
+  #networks: readonly DesiredNetwork[] = [];
   #followed: ReadonlySet<DesiredService> = new Set();
   #state: DesiredDataPlane | undefined;
 
   /** Answers from `desired` from now on. */
   follow(desired: DesiredDataPlane): void {
     if (this.#state === desired) return;
-    if (this.#state?.networks !== desired.networks) {
-      this.#followContainers(desired);
-      const ingress = desired.networks.filter(({ isIngress }) => isIngress);
-      this.#ingress = new Set(ingress.map(({ id }) => id));
-    }
+    if (this.#state?.networks !== desired.networks) this.#followNetworks(desired.networks);
     this.#state = desired;
     const before = this.#followed;
     const after = new Set(desired.services);
     this.#followed = after;
-    // Removed first, because an address may move from one service to another.
-    for (const service of before) if (!after.has(service)) this.#removeService(service);
-    for (const service of after) if (!before.has(service)) this.#addService(service);
+    for (const service of before) if (!after.has(service)) this.#index(service, 'delete');
+    for (const service of after) if (!before.has(service)) this.#index(service, 'add');
   }
 
-  #followContainers({ networks }: DesiredDataPlane): void {
-    this.#containers.clear();
+  /** Replaces this node's containers of one kind. */
+  setContainers(kind: ContainerKind, containers: readonly LocalContainer[]): void {
+    const index = new Multimap<LocalContainer>();
+    for (const container of containers) {
+      for (const [networkId, addresses] of Object.entries(container.addresses)) {
+        for (const address of addresses) index.add(networkId, address, container);
+      }
+    }
+    this.#local[kind] = index;
+  }
+
+  #followNetworks(networks: readonly DesiredNetwork[]): void {
+    this.#networks = [...networks].sort(
+      (one, other) => Number(one.isInternal) - Number(other.isInternal) || (one.name < other.name ? -1 : 1),
+    );
+    this.#containers = new Multimap();
+    this.#containerAt = new Multimap();
     for (const { id, containers = [] } of networks) {
       for (const { names, addresses } of containers) {
-        for (const name of names) innerMap(this.#containers, id).set(name.toLowerCase(), addresses);
+        for (const address of addresses) {
+          for (const name of names) this.#containers.add(id, name.toLowerCase(), address);
+          if (names[0] !== undefined) this.#containerAt.add(id, address, names[0]);
+        }
       }
     }
   }
 
-  #addService(service: DesiredService): void {
-    for (const [networkId, name] of namesOf(service)) {
-      const byName = innerMap(this.#services, networkId);
-      byName.set(name, [...(byName.get(name) ?? []), { service, networkId }]);
-    }
-    for (const { networkId, virtualAddresses } of service.networks) {
-      for (const address of virtualAddresses) innerMap(this.#reverse, networkId).set(address, service.name);
+  #index(service: DesiredService, change: 'add' | 'delete'): void {
+    for (const { networkId, aliases, virtualAddresses } of service.networks) {
+      for (const name of lowerCase([service.name, ...aliases]))
+        this.#services[change](networkId, name, service);
+      for (const address of virtualAddresses) this.#serviceAt[change](networkId, address, service);
     }
     for (const endpoint of service.endpoints) {
-      const networks = Object.keys(endpoint.addresses);
-      for (const networkId of networks) {
-        for (const address of endpoint.addresses[networkId] ?? []) {
-          innerMap(this.#reverse, networkId).set(address, `${endpoint.name}.${endpoint.taskId}`);
-          this.#networksOf.set(`${networkId}/${address}`, networks);
-        }
+      for (const [networkId, addresses] of Object.entries(endpoint.addresses)) {
+        for (const name of lowerCase(endpoint.names ?? [])) this.#tasks[change](networkId, name, endpoint);
+        for (const address of addresses) this.#taskAt[change](networkId, address, endpoint);
       }
     }
   }
 
-  #removeService(service: DesiredService): void {
-    for (const [networkId, name] of namesOf(service)) {
-      const byName = innerMap(this.#services, networkId);
-      const others = (byName.get(name) ?? []).filter((named) => named.service !== service);
-      if (others.length > 0) byName.set(name, others);
-      else byName.delete(name);
-    }
-    for (const { networkId, virtualAddresses } of service.networks) {
-      for (const address of virtualAddresses) this.#reverse.get(networkId)?.delete(address);
-    }
-    for (const { addresses } of service.endpoints) {
-      for (const [networkId, list] of Object.entries(addresses)) {
-        for (const address of list) {
-          this.#reverse.get(networkId)?.delete(address);
-          this.#networksOf.delete(`${networkId}/${address}`);
-        }
-      }
-    }
+  /** The newest one, because the address of a task that was rejected may be used again. */
+  #containerOf({ networkId, address }: DnsClient): LocalContainer | undefined {
+    return this.#local.others.get(networkId, address)[0] ?? this.#local.tasks.get(networkId, address).at(-1);
+  }
+
+  /** A client that is not known is taken to be only on the network that it asks on. */
+  #networksOf(client: DnsClient): DesiredNetwork[] {
+    const known = this.#containerOf(client) ?? this.#taskAt.get(client.networkId, client.address)[0];
+    return this.#networks.filter(({ id }) => id === client.networkId || id in (known?.addresses ?? {}));
+  }
+
+  /** Where foreign names of `client` are looked up: nowhere when all of its networks are internal. */
+  upstreamsOf(client: DnsClient): 'host' | readonly string[] {
+    if (this.#networksOf(client).every(({ isInternal }) => isInternal)) return [];
+    const ours = this.#networks.flatMap(nameserversOf);
+    const own = (this.#containerOf(client)?.nameservers ?? []).filter((server) => !ours.includes(server));
+    // The engine's resolver asks a server on the container's loopback address itself when we give no answer.
+    return own.length === 0 ? 'host' : own.filter((server) => !/^(?:127\.|::1$)/.test(server));
   }
 
   /** The answer for `client`. */
-  answer(question: Question, client: DnsClient): Answer {
-    const own = this.#networksOf.get(`${client.networkId}/${client.address}`) ?? [client.networkId];
-    const networks = own.filter((id) => !this.#ingress.has(id));
-    const name = question.name.toLowerCase().replace(/\.$/, '');
-    const address = addressOfReverse(name);
-    if (address !== undefined) return this.#reverseAnswer(address, question, networks);
-    const service = /^_([^.]+)\._(tcp|udp)\.(.+)$/.exec(name);
-    if (service !== null) return this.#serviceAnswer(service, question, networks);
-    const addresses = this.#addressesOf(name, networks);
-    if (addresses === undefined) return { kind: 'foreign' };
-    if (question.type !== 'A' && question.type !== 'AAAA') return { kind: 'none' };
-    const { type } = question;
-    const wanted = addresses.filter((one) => isIpv6(one) === (type === 'AAAA'));
+  answer({ name: asked, type }: Question, client: DnsClient): Answer {
+    const networks = this.#networksOf(client).filter(({ isIngress }) => !isIngress);
+    const name = asked.toLowerCase().replace(/\.$/, '');
+    // An alias may be a public name, whose other records only the upstream servers have.
+    if (type === 'other') return foreign;
+    if (type === 'PTR') return this.#reverseAnswer(name, networks);
+    if (type === 'SRV') return this.#serviceAnswer(name, networks);
+    const container = this.#containerOf(client);
+    const addresses = firstFound(name, networks, (one, { id }) => this.#addressesOf(one, id, container));
+    if (addresses === undefined) return foreign;
+    if (type === 'MX') return { kind: 'none' };
+    const wanted = unique(addresses).filter((one) => isIpv6(one) === (type === 'AAAA'));
     if (wanted.length === 0) return { kind: 'none' };
-    return { kind: 'records', records: wanted.map((one) => ({ type, address: one })) };
+    return { kind: 'records', records: wanted.map((address) => ({ type, address })) };
   }
 
-  #reverseAnswer(address: string, question: Question, networks: readonly string[]): Answer {
-    const target = networks.map((id) => this.#reverse.get(id)?.get(address)).find((one) => one !== undefined);
-    if (target === undefined) return { kind: 'foreign' };
-    return question.type === 'PTR'
-      ? { kind: 'records', records: [{ type: 'PTR', target }] }
-      : { kind: 'none' };
+  #reverseAnswer(name: string, networks: readonly DesiredNetwork[]): Answer {
+    const address = addressOfReverse(name) ?? '';
+    const [target] = networks.flatMap((network) => [
+      ...this.#taskAt.get(network.id, address).map((task) => `${task.name}.${task.taskId}.${network.name}`),
+      ...this.#containerAt.get(network.id, address).map((container) => `${container}.${network.name}`),
+      ...this.#serviceAt.get(network.id, address).map((service) => service.name),
+    ]);
+    return target === undefined ? foreign : { kind: 'records', records: [{ type: 'PTR', target }] };
   }
 
-  #serviceAnswer(match: RegExpExecArray, question: Question, networks: readonly string[]): Answer {
-    const [, wanted = '', protocol, name = ''] = match;
-    const found = this.#find(name, networks);
-    if (found.length === 0) return { kind: 'foreign' };
-    if (question.type !== 'SRV') return { kind: 'none' };
-    const records = found.flatMap(({ service, networkId }) => {
-      const ofSpec = service.ports.find(
-        (port) => port.protocol === protocol && (port.name === wanted || String(port.targetPort) === wanted),
-      );
-      const port = ofSpec?.targetPort ?? Number(wanted);
-      if (!Number.isInteger(port) || port < 1 || port > 65_535) return [];
-      return serving(service, networkId).map(
-        (endpoint): NameRecord => ({ type: 'SRV', target: `${endpoint.name}.${endpoint.taskId}`, port }),
+  #serviceAnswer(name: string, networks: readonly DesiredNetwork[]): Answer {
+    const [, portName = '', protocol, serviceName = ''] = /^_([^.]+)\._(tcp|udp)\.(.+)$/.exec(name) ?? [];
+    const records = firstFound<NameRecord>(serviceName, networks, (one, { id }) => {
+      const found = this.#services.get(id, one).flatMap((service) => {
+        const port = targetPortOf(service, portName, protocol);
+        return port === undefined ? [] : [{ service, port }];
+      });
+      if (found.length === 0) return undefined;
+      return found.flatMap(({ service, port }) =>
+        serving(service, id).map((task) => ({ type: 'SRV', target: `${task.name}.${task.taskId}`, port })),
       );
     });
+    if (records === undefined) return foreign;
     return records.length === 0 ? { kind: 'none' } : { kind: 'records', records };
   }
 
-  /** Undefined when the name belongs to nothing on the networks. */
-  #addressesOf(name: string, networks: readonly string[]): string[] | undefined {
-    const whole = this.#find(name, networks);
-    if (whole.length > 0) return unique(whole.flatMap(addressesOfService));
-    if (name.startsWith('tasks.')) {
-      const tasks = this.#find(name.slice('tasks.'.length), networks);
-      if (tasks.length > 0) return unique(tasks.flatMap((one) => addressesOfTasks(one, () => true)));
-    }
+  /** Undefined when the name belongs to nothing on the network. */
+  #addressesOf(name: string, networkId: string, client: LocalContainer | undefined): string[] | undefined {
+    const services = this.#services.get(networkId, name);
+    if (services.length > 0) return services.flatMap((one) => addressesOfService(one, networkId, client));
+    const ofTasks = name.startsWith('tasks.')
+      ? this.#services.get(networkId, name.slice('tasks.'.length))
+      : [];
+    if (ofTasks.length > 0) return ofTasks.flatMap((one) => addressesOn(serving(one, networkId), networkId));
     // web.3, web.3.<task id>, web.<host name>: the service's name may hold dots of its own.
-    for (let dot = name.lastIndexOf('.'); dot > 0; dot = name.lastIndexOf('.', dot - 1)) {
-      const services = this.#find(name.slice(0, dot), networks);
-      const rest = name.slice(dot + 1);
-      const addresses = services.flatMap((one) =>
-        addressesOfTasks(one, (endpoint) => isNamed(endpoint, rest)),
-      );
-      if (addresses.length > 0) return unique(addresses);
-    }
-    const ofContainers = networks.flatMap((id) => this.#containers.get(id)?.get(name) ?? []);
-    return ofContainers.length > 0 ? unique(ofContainers) : undefined;
-  }
-
-  #find(name: string, networks: readonly string[]): readonly Named[] {
-    return networks.flatMap((id) => this.#services.get(id)?.get(name) ?? []);
+    const tasks = splits(name).flatMap(([service, rest]) =>
+      this.#services
+        .get(networkId, service)
+        .flatMap((one) => serving(one, networkId).filter((task) => isNamed(task, rest))),
+    );
+    const byContainerName = this.#tasks.get(networkId, name).filter(({ isDraining }) => !isDraining);
+    const addresses = [
+      ...addressesOn([...tasks, ...byContainerName], networkId),
+      ...this.#containers.get(networkId, name),
+    ];
+    return addresses.length > 0 ? addresses : undefined;
   }
 }
 
-/** A service's names on each of its networks, lower-case and without duplicates. */
-function namesOf(service: DesiredService): (readonly [networkId: string, name: string])[] {
-  return service.networks.flatMap(({ networkId, aliases }) =>
-    unique([service.name, ...aliases].map((one) => one.toLowerCase())).map(
-      (name) => [networkId, name] as const,
-    ),
+/** Lists by network id and key. */
+class Multimap<T> {
+  readonly #lists = new Map<string, readonly T[]>();
+
+  get(networkId: string, key: string): readonly T[] {
+    return this.#lists.get(`${networkId}/${key}`) ?? [];
+  }
+
+  add(networkId: string, key: string, value: T): void {
+    this.#lists.set(`${networkId}/${key}`, [...this.get(networkId, key), value]);
+  }
+
+  delete(networkId: string, key: string, value: T): void {
+    const others = this.get(networkId, key).filter((one) => one !== value);
+    if (others.length > 0) this.#lists.set(`${networkId}/${key}`, others);
+    else this.#lists.delete(`${networkId}/${key}`);
+  }
+}
+
+/**
+ * What the first of `networks` has of `name`, else of its front part where the rest names a network. Empty when the name
+ * exists without records; undefined when it doesn't exist.
+ */
+function firstFound<T>(
+  name: string,
+  networks: readonly DesiredNetwork[],
+  lookup: Lookup<T>,
+): readonly T[] | undefined {
+  const qualified = splits(name).flatMap(([front, rest]) =>
+    networks.filter((one) => one.name.toLowerCase() === rest).map((network) => [front, network] as const),
   );
-}
-
-function innerMap<K, V>(outer: Map<string, Map<K, V>>, key: string): Map<K, V> {
-  let found = outer.get(key);
-  if (found === undefined) {
-    found = new Map();
-    outer.set(key, found);
+  let found: readonly T[] | undefined;
+  for (const [one, network] of [...networks.map((each) => [name, each] as const), ...qualified]) {
+    found = lookup(one, network) ?? found;
+    if (found?.length) break;
   }
   return found;
+}
+
+/** `name` split at each of its dots, from the last to the first. */
+function splits(name: string): (readonly [front: string, rest: string])[] {
+  const dots = [...name.matchAll(/\./g)].map(({ index }) => index).reverse();
+  return dots.map((dot) => [name.slice(0, dot), name.slice(dot + 1)]);
+}
+
+/** The port that `wanted`, a name or a number, means for a service's tasks. */
+function targetPortOf(service: DesiredService, wanted: string, protocol = ''): number | undefined {
+  const named = service.ports.find((port) => port.protocol === protocol && port.name === wanted);
+  const port = named?.targetPort ?? Number(wanted);
+  return Number.isInteger(port) && port >= 1 && port <= 65_535 ? port : undefined;
 }
 
 /** Endpoints that take new connections on a network. */
@@ -224,22 +284,32 @@ function serving(service: DesiredService, networkId: string): Endpoint[] {
   return service.endpoints.filter(({ isDraining, addresses }) => !isDraining && networkId in addresses);
 }
 
-function addressesOfService(named: Named): readonly string[] {
-  const network = named.service.networks.find(({ networkId }) => networkId === named.networkId);
-  const virtual = network?.virtualAddresses ?? [];
-  return virtual.length > 0 ? virtual : addressesOfTasks(named, () => true);
+function addressesOfService(
+  service: DesiredService,
+  networkId: string,
+  client: LocalContainer | undefined,
+): readonly string[] {
+  const tasks = serving(service, networkId);
+  // Otherwise a health check that uses the service's name could never pass for its first task.
+  if (tasks.length === 0 && client?.checkedServiceId === service.id) return client.addresses[networkId] ?? [];
+  const virtual = service.networks.find((one) => one.networkId === networkId)?.virtualAddresses ?? [];
+  return virtual.length > 0 ? virtual : addressesOn(tasks, networkId);
 }
 
-function addressesOfTasks({ service, networkId }: Named, matches: (endpoint: Endpoint) => boolean): string[] {
-  return serving(service, networkId)
-    .filter(matches)
-    .flatMap(({ addresses }) => addresses[networkId] ?? []);
+function addressesOn(tasks: readonly Endpoint[], networkId: string): string[] {
+  return tasks.flatMap(({ addresses }) => addresses[networkId] ?? []);
+}
+
+function lowerCase(names: readonly string[]): string[] {
+  return unique(names.map((name) => name.toLowerCase()));
 }
 
 function isNamed(endpoint: Endpoint, rest: string): boolean {
   const own = [
     String(endpoint.slot),
     `${endpoint.slot}.${endpoint.taskId}`,
+    // The task of a global service has the node's id in place of a slot.
+    `${endpoint.nodeId}.${endpoint.taskId}`,
     endpoint.taskId,
     endpoint.hostname,
   ];

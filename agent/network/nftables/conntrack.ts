@@ -27,6 +27,31 @@ export async function deleteStaleUdpFlows(kernel: Kernel, addresses: readonly st
   }
 }
 
+/**
+ * To be called when rules for these published UDP ports were added. A client that was already sending has a conntrack
+ * entry that leads to the host itself, and keeps it alive for as long as it uses the same source port. Errors: as above.
+ */
+export async function deleteFlowsToHost(kernel: Kernel, ports: readonly number[]): Promise<void> {
+  if (ports.length === 0) return;
+  const links = JSON.parse(await kernel.run('ip', ['-json', 'address'])) as {
+    addr_info?: { local?: string }[];
+  }[];
+  const own = new Set(links.flatMap(({ addr_info = [] }) => addr_info.map(({ local = '' }) => keyOf(local))));
+  const removals = new Set<string>();
+  for (const family of ['ipv4', 'ipv6']) {
+    const flows = ['-f', family, '-p', 'udp'];
+    const listing = await kernel.run('conntrack', ['-L', ...flows]);
+    for (const [, address = '', port, replier] of listing.matchAll(
+      / dst=(\S+) sport=\d+ dport=(\d+) .*?src=(\S+)/g,
+    )) {
+      const isToHost = replier === address && (own.has(keyOf(address)) || address.startsWith('127.'));
+      if (!isToHost || !ports.includes(Number(port))) continue;
+      removals.add(`conntrack -D ${flows.join(' ')} -d ${address} --dport ${port} -r ${address}\n`);
+    }
+  }
+  if (removals.size > 0) await kernel.run('sh', ['-s'], `${[...removals].join('')}true\n`);
+}
+
 /** The same key for all spellings of an address. */
 function keyOf(address: string): string {
   return isIpv6(address) ? hexadecimalOf(address) : address;

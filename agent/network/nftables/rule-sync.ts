@@ -12,6 +12,7 @@ import { PortReservations, portKey } from '../proxy/port-reservations.ts';
 import { bothFamilies, isProxied, type ListeningPort, proxiedPortsOfMesh } from '../proxy/proxied-ports.ts';
 import { TcpProxy } from '../proxy/tcp-proxy.ts';
 import { ruleChanges } from '../reconcile-plan.ts';
+import { deleteFlowsToHost } from './conntrack.ts';
 import { type KernelCounters, readKernelCounters } from './kernel-counters.ts';
 import { parseRuleset, rulesetCommands } from './nft-syntax.ts';
 import { type RulesetOptions, rulesetOf } from './ruleset.ts';
@@ -138,7 +139,16 @@ export class RuleSync {
       });
     }
     this.#programmedState = allowed;
+    if (commands.length > 0) this.#onPublished(programmed, allowed);
     return desired;
+  }
+
+  /** `before`: undefined when the rules may have been missing. Later changes don't wait for this. */
+  #onPublished(before: DesiredDataPlane | undefined, after: DesiredDataPlane): void {
+    const had = new Set(before && udpPortsOf(before));
+    const added = udpPortsOf(after).filter((port) => !had.has(port));
+    // Without the tool, such flows end when their sender pauses.
+    deleteFlowsToHost(this.#kernel, added).catch(() => {});
   }
 
   /**
@@ -187,6 +197,12 @@ export class RuleSync {
     this.#ports.stop();
     this.#proxy.stop();
   }
+}
+
+function udpPortsOf({ services }: DesiredDataPlane): number[] {
+  return services.flatMap(({ ports }) =>
+    ports.flatMap((port) => (port.protocol === 'udp' ? port.publishedPort : [])),
+  );
 }
 
 function dnsPortMessage({ publishedPort, protocol }: PublishedPort): string {

@@ -70,7 +70,7 @@ export async function createContainer(
       path: request.url ?? '',
       body: JSON.stringify(withNetworks(body, attached, request.url ?? '')),
     });
-    for (const { made, release } of attached.values()) answer.status < 300 ? made() : release();
+    for (const { made, release } of attached.values()) answer.status < 300 ? await made() : release();
     send(response, answer.status, answer.json);
   } catch (error) {
     for (const { release } of attached.values()) release();
@@ -182,7 +182,7 @@ function withNetworks(
     delete endpoints[name];
     endpoints[network.name] = endpointConfigFor(network, requested);
   }
-  const servers = [...attached.values()].flatMap(({ nameservers }) => nameservers);
+  const servers = [...attached.values()].flatMap(({ nameservers }) => nameservers).slice(0, 1);
   // For a client before API 1.44 the engine ignores the MAC addresses of endpoints.
   const isOldClient = Number(/^\/v1\.(\d+)\//.exec(url)?.[1]) < 44;
   const MacAddress = isOldClient && endpoints[attached.get(mode)?.name ?? '']?.MacAddress;

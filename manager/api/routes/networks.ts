@@ -461,7 +461,7 @@ async function connectToClusterNetwork(
       network.release();
       throw error;
     });
-  if (answer.status < 300) network.made();
+  if (answer.status < 300) await network.made();
   else network.release();
   sendEngineResponse(answer, response);
   return true;

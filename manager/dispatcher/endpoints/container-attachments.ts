@@ -88,7 +88,7 @@ export class AttachmentRecords {
     const next = requests.flatMap((request): ContainerAttachment[] => {
       const id = request.id ?? '';
       const stored = before.find(({ ID }) => ID === id);
-      if (stored) return [stored];
+      if (stored) return [withNames(stored, namesOf(request))];
       try {
         return [newAttachment(store, node, request)];
       } catch (error) {
@@ -124,8 +124,17 @@ function newAttachment(view: View, node: ClusterNode, request: AttachmentRequest
   return {
     ID: request.id ?? '',
     NetworkID: network.ID,
-    Names: (request.names ?? []).slice(0, maxNames).map((name) => name.slice(0, maxNameCharacters)),
+    Names: namesOf(request),
   };
+}
+
+function namesOf({ names = [] }: AttachmentRequest): string[] {
+  return names.slice(0, maxNames).map((name) => name.slice(0, maxNameCharacters));
+}
+
+/** A container gets further names when it is created. An agent that has just restarted sends none. */
+function withNames(stored: ContainerAttachment, Names: string[]): ContainerAttachment {
+  return Names.length === 0 || Names.join() === stored.Names.join() ? stored : { ...stored, Names };
 }
 
 function requireCapabilities(node: ClusterNode, { Spec }: Network): void {

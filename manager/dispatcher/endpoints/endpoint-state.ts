@@ -22,6 +22,7 @@ import {
   vxlanIdListOption,
 } from '../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
+import { expand } from '../../../proto/syntax/template.ts';
 import { dataPlaneOf, hasDataPlane, isProxy } from '../../model/networks/data-plane.ts';
 import { clusterAttachments, ingressNetwork } from '../../model/networks/network-attachment.ts';
 import { whyNewPortFails } from '../../model/networks/node-obstacles.ts';
@@ -35,6 +36,7 @@ const defaultMtu = 1450;
 /** Minus 60 bytes of WireGuard's and IPv4's headers, and 70 of vxlan's over IPv6. */
 const encryptedMtu = 1370;
 const mtuOption = 'com.docker.network.driver.mtu';
+const shortIdLength = 12;
 const optionPrefix = 'shoal.';
 
 /** Ids of the networks on which a node has an address. */
@@ -221,6 +223,7 @@ function endpointOf(view: View, service: Service, task: Task): OverlayEndpoint |
     node_id: task.NodeID!,
     hostname: node.Description.Hostname,
     slot: task.Slot ?? 0,
+    names: containerNamesOf(view, service, task, node),
     addresses: Object.fromEntries(
       (isProxy(node) ? [] : (task.NetworksAttachments ?? [])).map(({ NetworkID, Addresses }) => [
         NetworkID,
@@ -230,6 +233,25 @@ function endpointOf(view: View, service: Service, task: Task): OverlayEndpoint |
     is_draining: isDraining(task),
     ...(isReached ? { host_address: node.Status.Addr, host_ports: ports } : {}),
   };
+}
+
+/** The short id and the host name of a task's container, which programs often give others as their address. */
+function containerNamesOf(view: View, service: Service, task: Task, node: ClusterNode): string[] {
+  const { Hostname, Platform } = node.Description;
+  const Slot = String(task.Slot ?? node.ID);
+  const values = {
+    Service: { ID: service.ID, Name: service.Spec.Name, Labels: service.Spec.Labels },
+    Node: { ID: node.ID, Hostname, Platform: { ...Platform } },
+    Task: { ID: task.ID, Name: `${service.Spec.Name}.${Slot}.${task.ID}`, Slot },
+  };
+  const names = [task.Status.ContainerStatus?.ContainerID?.slice(0, shortIdLength) ?? ''];
+  const template = view.get('revision', task.RevisionID)?.Spec.TaskTemplate.ContainerSpec?.Hostname;
+  try {
+    if (template) names.push(expand(template, values));
+  } catch {
+    // The template needs a label that the service no longer has, so the host name is not known.
+  }
+  return names.filter((name) => name !== '');
 }
 
 /**

@@ -23,6 +23,8 @@ function begin(used = new Set<string>()) {
       told += 1;
     },
     addressesInUse: async () => used,
+    containersAt: async () => [],
+    onContainers: async () => {},
   });
   attachments.start();
   const pass = async (ms: number) => {

@@ -110,22 +110,6 @@ describe('networks', () => {
     return { clock, engine, networks: new TaskNetworks(engine, clock, silentLog) };
   };
 
-  it('report the DNS servers that a service sets, by its tasks’ addresses, while the task exists', () => {
-    const networks = new TaskNetworks(
-      new SimulatedEngine({ clock: new VirtualClock(), random: seededRandom(1) }),
-      new VirtualClock(),
-      silentLog,
-    );
-    const task = wireTask('t1', '', { networks: on(front) });
-    const container = { ...task.spec?.container, dns_config: { nameservers: ['192.0.2.53'] } };
-    const told: [string, readonly string[]][][] = [];
-    networks.onNameservers((servers) => told.push([...servers]));
-    networks.adopt({ ...task, spec: { ...task.spec, container } } as typeof task);
-    assert.deepEqual(told.pop(), [[`${front.id!}/10.0.1.5`, ['192.0.2.53']]]);
-    networks.release('t1');
-    assert.deepEqual(told, [[]]);
-  });
-
   it('are created once for many tasks, and removed some time after the last', async () => {
     const { clock, engine, networks } = make();
     const tasks = ['t1', 't2', 't3'].map((id) => wireTask(id, '', { networks: on(front) }));

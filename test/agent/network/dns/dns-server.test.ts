@@ -32,12 +32,14 @@ function state(addresses: readonly string[]) {
 
 describe('a DNS server', () => {
   let server: DnsServer;
+  let upstreams: string[];
   beforeEach(async () => {
+    upstreams = [];
     server = new DnsServer({
       clock: realClock,
       log: silentLog,
       port,
-      upstreams: async () => [],
+      upstreams: async () => upstreams,
     });
     await server.setState(state(['10.60.1.10']));
     assert.deepEqual(await server.listen(state([])), []);
@@ -92,9 +94,8 @@ describe('a DNS server', () => {
     return packet.decode(received.subarray(2)) as packet.DecodedPacket;
   }
 
-  it('gives authoritative answers from the newest state at once', async () => {
+  it('answers from the newest state at once', async () => {
     const first = await udp(open, query('web'));
-    assert.ok(first.flag_aa);
     assert.deepEqual(
       first.answers?.map((one) => 'data' in one && one.data),
       ['10.60.1.10'],
@@ -111,18 +112,28 @@ describe('a DNS server', () => {
     await server.setState(state(many));
     const short = await udp(open, query('web'));
     assert.ok(short.flag_tc);
-    assert.deepEqual(short.answers, []);
+    // 12 bytes of header and 9 of the question leave room for 30 compressed records of 16 bytes.
+    assert.equal(short.answers?.length, 30);
+    assert.equal(short.answers[29]?.name, 'web');
     assert.equal((await udp(open, query('web', true))).answers?.length, many.length);
     assert.equal((await tcp(open, query('web'))).answers?.length, many.length);
   });
 
-  it('reports when no upstream answers for a foreign name; on an internal network there is none', async () => {
-    assert.equal((await udp(open, query('example.com'))).rcode, 'SERVFAIL');
-    assert.equal((await udp(inner, query('example.com'))).rcode, 'NXDOMAIN');
-    assert.equal((await udp(inner, query('web'))).rcode, 'NXDOMAIN');
+  it('begins answers with different records, so that clients spread over the tasks', async () => {
+    await server.setState(state(many.slice(0, 3)));
+    const questions = [{ type: 'A' as const, name: 'web' }];
+    const answers = await Promise.all([1, 2, 3].map((id) => udp(open, packet.encode({ id, questions }))));
+    const firsts = answers.map(({ answers: [first] = [] }) => first && 'data' in first && first.data);
+    assert.deepEqual(firsts.sort(), many.slice(0, 3));
   });
 
-  it('forwards foreign names to the client’s own servers, and none of the cluster’s', async function () {
+  it('reports when no upstream answers for a foreign name; on an internal network there is none', async () => {
+    assert.equal((await udp(open, query('example.com'))).rcode, 'SERVFAIL');
+    assert.equal((await udp(inner, query('example.com'))).rcode, 'SERVFAIL');
+    assert.equal((await udp(inner, query('web'))).rcode, 'SERVFAIL');
+  });
+
+  it('forwards foreign names to the first upstream server that doesn’t refuse them, and none of the cluster’s', async function () {
     if (process.getuid?.() !== 0) return this.skip();
     const own = createSocket('udp4');
     const questions: (string | undefined)[] = [];
@@ -132,20 +143,24 @@ describe('a DNS server', () => {
       const answers = asked.map(({ name }) => ({ type: 'A' as const, name, data: '192.0.2.7' }));
       own.send(packet.encode({ type: 'response', id: id ?? 0, questions: asked, answers }), from, address);
     });
-    own.bind(53, '127.0.0.93');
-    await once(own, 'listening');
+    const refusing = createSocket('udp4', (message, { port: from, address }) => {
+      refusing.send(packet.encode({ ...packet.decode(message), type: 'response', flags: 5 }), from, address);
+    });
+    await once(own.bind(53, '127.0.0.93'), 'listening');
+    await once(refusing.bind(53, '127.0.0.94'), 'listening');
     try {
-      server.setUpstreams(new Map([[`${front}/127.0.0.1`, ['127.0.0.93']]]));
+      upstreams = ['127.0.0.94', '127.0.0.93'];
       const { answers } = await udp(open, query('example.com'));
       assert.deepEqual(
         answers?.map((one) => 'data' in one && one.data),
         ['192.0.2.7'],
       );
       await udp(open, query('web'));
-      assert.equal((await udp(inner, query('example.com'))).rcode, 'NXDOMAIN');
+      assert.equal((await udp(inner, query('example.com'))).rcode, 'SERVFAIL');
       assert.deepEqual(questions, ['example.com']);
     } finally {
       own.close();
+      refusing.close();
     }
   });
 

@@ -16,7 +16,13 @@ const web = service('app_web', {
   ports: [{ name: 'http', protocol: 'tcp', targetPort: 80, publishedPort: 8080 }],
   endpoints: [
     endpoint(front, '10.60.1.11,fd00:1::11', { taskId: 'a1', name: 'app_web.1', slot: 1, hostname: 'h1' }),
-    endpoint(front, '10.60.1.12', { taskId: 'a2', name: 'app_web.2', slot: 2, hostname: 'h2' }),
+    endpoint(front, '10.60.1.12', {
+      taskId: 'a2',
+      name: 'app_web.2',
+      slot: 2,
+      hostname: 'h2',
+      names: ['0123456789ab', 'Shop-2'],
+    }),
     endpoint(front, '10.60.1.13', {
       taskId: 'a3',
       name: 'app_web.3',
@@ -76,7 +82,15 @@ describe('names of a network', () => {
     ['in IPv6', 'app_web', 'AAAA', 'fd00:1::2'],
     ['an alias, in any letters', 'SHOP', 'A', '10.60.1.2'],
     ['with the root’s dot', 'web.', 'A', '10.60.1.2'],
-    ['of a type it has none of', 'web', 'other', 'none'],
+    ['of a type it has none of', 'web', 'MX', 'none'],
+    ['of a type that only upstream servers have', 'web', 'other', 'foreign'],
+    ['followed by its network', 'web.network-4097', 'A', '10.60.1.2'],
+    ['its tasks, followed by the network', 'tasks.web.network-4097', 'AAAA', 'fd00:1::11'],
+    ['followed by a network that it is not on', 'web.network-4098', 'A', 'foreign'],
+    ['on two networks, of which the first answers', 'probe', 'A', '10.60.1.9'],
+    ['on the second of them', 'probe.network-4098', 'A', '10.60.2.9'],
+    ['a task by its container’s id', '0123456789ab', 'A', '10.60.1.12'],
+    ['a task by its container’s host name', 'shop-2.network-4097', 'A', '10.60.1.12'],
     ['in IPv6 where it has none', 'db.main', 'AAAA', 'none'],
     ['without a virtual address', 'db.main', 'A', '10.60.2.21'],
     ['its tasks, less those that are to stop', 'tasks.web', 'A', '10.60.1.11 10.60.1.12'],
@@ -90,14 +104,14 @@ describe('names of a network', () => {
     ['SRV by the port’s name', '_http._tcp.web', 'SRV', 'app_web.1.a1:80 app_web.2.a2:80'],
     ['SRV by its number', '_80._tcp.web', 'SRV', 'app_web.1.a1:80 app_web.2.a2:80'],
     ['SRV by a number that is not published', '_5432._tcp.db.main', 'SRV', 'db.main.1.d1:5432'],
-    ['SRV by a name that nothing has', '_smtp._tcp.web', 'SRV', 'none'],
-    ['SRV of a port out of range', '_70000._tcp.web', 'SRV', 'none'],
-    ['SRV asked as an address', '_http._tcp.web', 'A', 'none'],
-    ['PTR of a task', '12.1.60.10.in-addr.arpa', 'PTR', 'app_web.2.a2'],
+    ['SRV by a name that nothing has', '_smtp._tcp.web', 'SRV', 'foreign'],
+    ['SRV of a port out of range', '_70000._tcp.web', 'SRV', 'foreign'],
+    ['SRV asked as an address', '_http._tcp.web', 'A', 'foreign'],
+    ['PTR of a task', '12.1.60.10.in-addr.arpa', 'PTR', 'app_web.2.a2.network-4097'],
     ['PTR of a service', '2.1.60.10.in-addr.arpa', 'PTR', 'app_web'],
-    ['PTR in IPv6', `1.1.${'0.'.repeat(22)}1.0.0.0.0.0.d.f.ip6.arpa`, 'PTR', 'app_web.1.a1'],
+    ['PTR in IPv6', `1.1.${'0.'.repeat(22)}1.0.0.0.0.0.d.f.ip6.arpa`, 'PTR', 'app_web.1.a1.network-4097'],
     ['PTR of an address that is nobody’s', '77.1.60.10.in-addr.arpa', 'PTR', 'foreign'],
-    ['a reverse name asked as an address', '12.1.60.10.in-addr.arpa', 'A', 'none'],
+    ['a reverse name asked as an address', '12.1.60.10.in-addr.arpa', 'A', 'foreign'],
     ['a name of the world', 'example.com', 'A', 'foreign'],
     ['tasks of nothing', 'tasks.example', 'A', 'foreign'],
   ];
@@ -112,6 +126,44 @@ describe('names of a network', () => {
     assert.equal(ask(state, '12.1.60.10.in-addr.arpa', 'PTR', outsider), 'foreign');
     assert.equal(ask(state, '_http._tcp.web', 'SRV', outsider), 'foreign');
   });
+
+  it('are those of all networks of a task that is still starting, also when it asks on the ingress network', () => {
+    const names = namesOf(desired([network(4096, { isIngress: true }), ...state.networks], state.services));
+    const starting = { networkId: 'net4096', address: '10.60.0.7' };
+    const addresses = { net4096: [starting.address], [front]: ['10.60.1.7'], [back]: ['10.60.2.7'] };
+    const both = () => ['web', 'db.main'].map((name) => line(names.answer({ name, type: 'A' }, starting)));
+    names.setContainers('tasks', [{ addresses, nameservers: [] }]);
+    assert.deepEqual(both(), ['10.60.1.2', '10.60.2.21']);
+    names.setContainers('tasks', []);
+    assert.deepEqual(both(), ['foreign', 'foreign']);
+  });
+
+  it('lead a task with a health check to itself while no task of its service takes connections', () => {
+    const own = (services: DesiredService[], checkedServiceId: string) => {
+      const names = namesOf(desired(state.networks, services));
+      names.setContainers('tasks', [
+        { addresses: { [front]: [stranger.address] }, nameservers: [], checkedServiceId },
+      ]);
+      return line(names.answer({ name: 'web', type: 'A' }, stranger));
+    };
+    assert.equal(own([{ ...web, endpoints: [] }], web.id), stranger.address);
+    assert.equal(own([web], web.id), '10.60.1.2');
+    assert.equal(own([{ ...web, endpoints: [] }], db.id), '10.60.1.2');
+  });
+
+  for (const [what, networks, nameservers, expected] of [
+    ['has no servers of its own', [front], [], 'host'],
+    ['has servers of its own', [front], ['10.60.1.254', '127.0.0.1', '192.0.2.53'], ['192.0.2.53']],
+    ['is on an internal network only', [back], ['192.0.2.53'], []],
+    ['is on an internal network and another one', [back, front], [], 'host'],
+  ] as const) {
+    it(`that are foreign are looked up at ${JSON.stringify(expected)} when the client ${what}`, () => {
+      const names = namesOf(desired([network(4097), network(4098, { isInternal: true })], []));
+      const addresses = Object.fromEntries(networks.map((id) => [id, ['10.0.0.7']]));
+      names.setContainers('others', [{ addresses, nameservers }]);
+      assert.deepEqual(names.upstreamsOf({ networkId: networks[0], address: '10.0.0.7' }), expected);
+    });
+  }
 
   it('don’t include the ingress network, which all services with published ports share', () => {
     const both = { ...web, networks: [...web.networks, { ...web.networks[0]!, networkId: back }] };

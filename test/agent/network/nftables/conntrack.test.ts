@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { Kernel } from '../../../../agent/network/kernel/kernel.ts';
-import { deleteStaleUdpFlows } from '../../../../agent/network/nftables/conntrack.ts';
+import { deleteFlowsToHost, deleteStaleUdpFlows } from '../../../../agent/network/nftables/conntrack.ts';
 import { NetworkNamespace } from '../network-namespace.ts';
 
-describe('UDP flows to an address that gets no new connections', () => {
+describe('UDP flows', () => {
   let host: NetworkNamespace;
   let kernel: Kernel;
 
@@ -18,7 +18,7 @@ describe('UDP flows to an address that gets no new connections', () => {
   });
 
   const conntrack = (words: string) => kernel.run('sh', ['-c', `conntrack ${words} 2>/dev/null || true`]);
-  it('are deleted, and others are not, over IPv4 and IPv6, in any spelling of the address', async () => {
+  it('to an address that gets no new connections are deleted, and others are not, over IPv4 and IPv6, in any spelling of the address', async () => {
     const flow = (from: string, to: string, task: string) =>
       conntrack(
         `-I -p udp -s ${from} -d ${to} --sport 2001 --dport 53 -r ${task} -q ${from} --reply-port-src 53 --reply-port-dst 2001 --timeout 100`,
@@ -32,5 +32,28 @@ describe('UDP flows to an address that gets no new connections', () => {
       [...left.matchAll(/ src=(\S+) dst=\S+ sport=2001/g)].map(([, from]) => from),
       ['10.0.0.8'],
     );
+  });
+
+  it('to a port of the host are deleted when it is published, but not those to tasks, other hosts or other ports', async () => {
+    await kernel.ip(['address add 192.0.2.1/24 dev lo', 'address add fd00::1/64 dev lo']);
+    const flows = [
+      ['192.0.2.10', '192.0.2.1', 514, '192.0.2.1'],
+      ['fd00::10', 'fd00::1', 514, 'fd00::1'],
+      ['192.0.2.11', '192.0.2.1', 514, '10.0.0.11'],
+      ['192.0.2.12', '198.51.100.1', 514, '198.51.100.1'],
+      ['192.0.2.13', '192.0.2.1', 123, '192.0.2.1'],
+    ] as const;
+    for (const [from, to, port, replier] of flows) {
+      await conntrack(
+        `-I -p udp -s ${from} -d ${to} --sport 2002 --dport ${port} -r ${replier} -q ${from} --reply-port-src ${port} --reply-port-dst 2002 --timeout 100`,
+      );
+    }
+    await deleteFlowsToHost(kernel, [514]);
+    const left = `${await conntrack('-L -f ipv4 -p udp')}${await conntrack('-L -f ipv6 -p udp')}`;
+    assert.deepEqual([...left.matchAll(/ src=(\S+) dst=\S+ sport=2002/g)].map(([, from]) => from).sort(), [
+      '192.0.2.11',
+      '192.0.2.12',
+      '192.0.2.13',
+    ]);
   });
 });

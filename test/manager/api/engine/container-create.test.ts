@@ -36,7 +36,7 @@ describe('api: containers on networks of the cluster', () => {
         name: 'front.id1',
         addresses: ['10.1.0.9/24', 'fd00::9/64'],
         nameservers: ['10.1.0.254'],
-        made: () => {
+        made: async () => {
           kept += 1;
         },
         release: () => {

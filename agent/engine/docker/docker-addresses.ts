@@ -1,0 +1,61 @@
+/** Reads the addresses of the engine's containers: those that they have, and those that they get again when they start. */
+import { isShoalError } from '../../../proto/runtime/errors.ts';
+import type { AddressedContainer } from '../engine.ts';
+import type { DockerApi } from './docker-api.ts';
+
+interface Endpoint {
+  readonly IPAddress?: string;
+  readonly GlobalIPv6Address?: string;
+  readonly IPAMConfig?: { readonly IPv4Address?: string; readonly IPv6Address?: string } | null;
+  readonly Aliases?: readonly string[] | null;
+}
+
+interface ListedContainer {
+  readonly Id: string;
+  readonly NetworkSettings?: { readonly Networks?: Readonly<Record<string, Endpoint | undefined>> };
+}
+
+interface InspectedContainer extends ListedContainer {
+  readonly Name: string;
+  readonly Config: { readonly Hostname?: string };
+  readonly HostConfig?: { readonly Dns?: readonly string[] | null };
+}
+
+export async function addressesInUse(api: DockerApi): Promise<ReadonlySet<string>> {
+  return new Set((await list(api)).flatMap(endpointsOf).flatMap(({ addresses }) => addresses));
+}
+
+export async function containersAt(
+  api: DockerApi,
+  wanted: ReadonlySet<string>,
+): Promise<AddressedContainer[]> {
+  const found = (await list(api)).filter((container) =>
+    endpointsOf(container).some(({ addresses }) => addresses.some((address) => wanted.has(address))),
+  );
+  return (await Promise.all(found.map(({ Id }) => inspect(api, Id)))).flat();
+}
+
+function list(api: DockerApi): Promise<ListedContainer[]> {
+  return api.json({ method: 'GET', path: '/containers/json', query: { all: true } });
+}
+
+/** Empty for a container that has been removed meanwhile. */
+async function inspect(api: DockerApi, id: string): Promise<AddressedContainer[]> {
+  try {
+    const container = await api.json<InspectedContainer>({ method: 'GET', path: `/containers/${id}/json` });
+    const { Name, Config, HostConfig } = container;
+    const names = { name: Name.replace(/^\//, ''), hostname: Config.Hostname ?? '' };
+    return [{ id, ...names, nameservers: HostConfig?.Dns ?? [], endpoints: endpointsOf(container) }];
+  } catch (error) {
+    if (isShoalError(error, 'not-found')) return [];
+    throw error;
+  }
+}
+
+function endpointsOf({ NetworkSettings }: ListedContainer): AddressedContainer['endpoints'] {
+  return Object.values(NetworkSettings?.Networks ?? {}).map((endpoint) => {
+    const { IPAddress, GlobalIPv6Address, IPAMConfig, Aliases } = endpoint ?? {};
+    const all = [IPAddress, GlobalIPv6Address, IPAMConfig?.IPv4Address, IPAMConfig?.IPv6Address];
+    return { addresses: all.filter((address): address is string => !!address), aliases: Aliases ?? [] };
+  });
+}
