@@ -191,7 +191,11 @@ function overUdp(address: string, port: number): Promise<string> {
     };
     const late = setTimeout(() => finish(() => reject(new Error('silence'))), patienceMs);
     socket.once('error', (error) => finish(() => reject(error)));
-    socket.once('message', (data) => finish(() => resolve(data.toString().trim())));
+    socket.once('message', (data, from) => {
+      // Real clients connect their sockets, and would never see this answer.
+      if (from.port !== port) finish(() => reject(new Error(`an answer from port ${from.port}`)));
+      else finish(() => resolve(data.toString().trim()));
+    });
     send();
   });
 }
