@@ -38,7 +38,7 @@ import type { Kernel } from './network/kernel/kernel.ts';
 import { ProxyDataPlane } from './network/proxy-data-plane.ts';
 import { Remotes } from './remotes.ts';
 import { Session, type SessionState } from './session.ts';
-import { announceEnd, type OrderlyEnd } from './shutdown-announcement.ts';
+import { announceEnd, announceLeave, type OrderlyEnd } from './shutdown-announcement.ts';
 import { StatusReporter } from './status-reporter.ts';
 import { openGrpcExecStream } from './streams/exec-client.ts';
 import { ExecRunner } from './streams/exec-runner.ts';
@@ -77,7 +77,10 @@ export interface AgentOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  readonly hostname: string;
+  /** A function is asked again every 30 s, because the host may be renamed. */
+  readonly hostname: string | (() => string);
+  /** Called when the managers refuse this host because another one runs as its node. */
+  readonly onDuplicate?: (error: ShoalError) => void;
   /** The address for the traffic of networks; absent: the node's own. */
   readonly dataPathAddress?: string | undefined;
   /** Addresses (host:port) of managers to start with, besides those in the task store. */
@@ -213,6 +216,7 @@ export class Agent {
       ],
       onMessage: (message) => this.#onMessage(message),
       onManagers: (managers) => this.#taskStore.putManagers(managers),
+      onDuplicate: options.onDuplicate,
       onCertificateRejected: () => options.identity.onCertificateRejected?.(),
     });
   }
@@ -276,9 +280,10 @@ export class Agent {
   /**
    * Leaves the cluster: ends the node's tasks and removes their containers, networks, files and stored state.
    * Resolves after a minute even when the engine does not answer, with what could not be removed from the
-   * host, in words.
+   * host, in words. `isAnnounced`: the managers are told first.
    */
-  async leave(): Promise<string[]> {
+  async leave(isAnnounced = false): Promise<string[]> {
+    if (isAnnounced) await announceLeave(this.#session, this.#log);
     this.#session.stop();
     const left = await within(
       this.#options.clock,
@@ -409,10 +414,15 @@ export class Agent {
     throw new ShoalError('failed-precondition', 'this node has no certificate: it is not part of a cluster');
   }
 
+  #hostname(): string {
+    const { hostname } = this.#options;
+    return typeof hostname === 'string' ? hostname : hostname();
+  }
+
   #node(): NodeForTasks {
     return {
       id: this.#nodeId,
-      hostname: this.#options.hostname,
+      hostname: this.#hostname(),
       architecture: this.#engine?.platform.Architecture ?? '',
       os: this.#engine?.platform.OS ?? '',
       hasProxy: this.#options.proxy !== undefined,
@@ -420,9 +430,9 @@ export class Agent {
   }
 
   #describe(): WireDescription {
-    const { hostname, identity, genericResources, dataPathAddress } = this.#options;
+    const { identity, genericResources, dataPathAddress } = this.#options;
     const description = describeNode({
-      hostname,
+      hostname: this.#hostname(),
       version: packageVersion(),
       dataPathAddress,
       dataPlane: this.#options.proxy ? 'proxy' : this.#dataPlane && 'vxlan',

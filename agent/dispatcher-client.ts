@@ -106,9 +106,9 @@ export interface DispatcherClient {
   /**
    * Announces that this daemon is about to stop, and its host with it when `hostStops`. Resolves with how
    * long the managers leave the node's tasks assigned, in ms. Rejects with 'not-supported' when the manager
-   * does not support the announcement; absent in the same case.
+   * does not support the announcement; absent in the same case. `leaves`: the node leaves the cluster instead.
    */
-  announceEnd?(sessionId: string, hostStops: boolean, timeoutMs: number): Promise<number>;
+  announceEnd?(sessionId: string, hostStops: boolean, timeoutMs: number, leaves?: boolean): Promise<number>;
   close(): void;
 }
 
@@ -256,11 +256,16 @@ class GrpcDispatcherClient implements DispatcherClient {
     return follow(this.#channel.client('Exec').Listen({}), handlers);
   }
 
-  async announceEnd(sessionId: string, hostStops: boolean, timeoutMs: number): Promise<number> {
+  async announceEnd(
+    sessionId: string,
+    hostStops: boolean,
+    timeoutMs: number,
+    leaves = false,
+  ): Promise<number> {
     const answer = await this.#channel.call(
       'Restart',
       'Announce',
-      { session_id: sessionId, host_stops: hostStops },
+      { session_id: sessionId, host_stops: hostStops, leaves },
       { deadline: this.#clock.now() + timeoutMs },
     );
     return answer.grace_ms ?? 0;

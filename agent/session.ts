@@ -7,6 +7,7 @@
  * A leader that does not answer is dead or busy. Its session is kept while other managers are asked for the
  * leader: opening a session costs a busy leader more than all heartbeats of a minute.
  */
+import { isDuplicateNode } from '../proto/rpc/duplicate-node.ts';
 import { type NodeIdentity, noCertificate } from '../proto/rpc/grpc.ts';
 import { afterReading } from '../proto/runtime/after-pending-input.ts';
 import { isShoalError, messageOf, ShoalError } from '../proto/runtime/errors.ts';
@@ -50,6 +51,8 @@ const keepSessionMs = 12_000;
 const firstAskMs = 200;
 /** Limit of attempts that only follow another manager's hint, which may lead in a circle. */
 const maxHintsInARow = 3;
+/** The first refusal as a duplicate may rest on heartbeats of this agent's own previous session. */
+const finalRefusal = 2;
 
 export interface SessionOptions {
   readonly connect: ConnectDispatcher;
@@ -68,6 +71,8 @@ export interface SessionOptions {
   readonly onManagers: (managers: readonly KnownManager[]) => void;
   /** Called when a Shoal manager rejected the certificate. */
   readonly onCertificateRejected: () => void;
+  /** Called when the leader has established that another host runs as this node. */
+  readonly onDuplicate?: ((error: ShoalError) => void) | undefined;
 }
 
 export interface SessionListener {
@@ -108,6 +113,8 @@ export class Session {
   #retry: Timer | undefined;
   #retryMs = firstRetryMs;
   #hints = 0;
+  /** How often it was refused as a duplicate since a manager last answered a heartbeat. */
+  #refusals = 0;
   /** The number of attempts in a row without any answer. */
   #unanswered = 0;
   #periodMs = shortestOpenTimeoutMs;
@@ -313,6 +320,7 @@ export class Session {
       (periodMs) => {
         if (attempt.hasEnded) return;
         attempt.timer?.cancel();
+        this.#refusals = 0;
         this.#onAnswer(attempt);
         const nextMs = Math.max(periodMs, shortestPeriodMs);
         worker.recordContact(sentAtMs, nextMs);
@@ -368,6 +376,7 @@ export class Session {
     log.info({ manager: address, reason: messageOf(error) }, 'session with the managers ended');
     this.#end(attempt);
     if (isShoalError(error) && error.details.reason === noCertificate) this.#options.onCertificateRejected();
+    if (isDuplicateNode(error) && ++this.#refusals === finalRefusal) this.#options.onDuplicate?.(error);
     const leader = isShoalError(error) ? error.details.leader : undefined;
     const unansweredSession = this.#unansweredSession;
     if (unansweredSession !== undefined && leader === unansweredSession.attempt.client.address) {

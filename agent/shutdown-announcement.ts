@@ -49,3 +49,13 @@ export async function announceEnd(
     'the managers could not be notified that this daemon stops: they may run its tasks elsewhere',
   );
 }
+
+/** Tells the leader that this node leaves the cluster, so that its tasks are replaced at once. It tries only once. */
+export async function announceLeave(session: Pick<Session, 'established'>, log: Log): Promise<void> {
+  const { established } = session;
+  try {
+    await established?.client.announceEnd?.(established.sessionId, true, announceTimeoutMs, true);
+  } catch (error) {
+    log.info({ reason: messageOf(error) }, 'the managers could not be notified that this node leaves');
+  }
+}

@@ -129,7 +129,7 @@ async function run(flags: Flags): Promise<void> {
     listenAddress: withPort(flags.listenAddr, '--listen-addr'),
     advertiseAddress: flags.advertiseAddr,
     gossipAddress: flags.gossipAddr && withPort(flags.gossipAddr, '--gossip-addr', gossipPort),
-    hostname: flags.name ?? hostname(),
+    hostname: flags.name ?? hostname,
     genericResources: genericResourcesOf(flags),
     engine: engineOf(flags.engine, dataDir, log),
     hostNetwork,

@@ -38,6 +38,7 @@ import { registerLogs, subscribeThrough } from './logs/log-service.ts';
 import { type OpenLogs, readLogs } from './logs/reader.ts';
 import { maintenanceThroughLeader, registerMaintenance } from './maintenance/maintenance-service.ts';
 import { Manager, type ManagerOptions, newRaftId } from './manager.ts';
+import { registerManagerAddress } from './manager-address.ts';
 import type { Metrics } from './metrics.ts';
 import type { Change } from './model/change.ts';
 import { timeoutFactorOf } from './model/timeout-factor.ts';
@@ -287,6 +288,7 @@ export class ManagerServer {
     registerLogs(server, { broker: () => manager.leading()?.logs, leader }, requireCaller);
     registerUsage(server, () => manager.leading()?.usage, requireCaller);
     registerMaintenance(server, manager, requireCaller);
+    registerManagerAddress(server, manager, this.#options, requireCaller);
     registerExec(server, execLeadership(manager), this.#commands, requireCaller);
     registerRaftServices(server, manager.raft, this.#peers, {
       clusterId,

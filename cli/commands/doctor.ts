@@ -10,12 +10,18 @@ import type { Context } from '../client/command-context.ts';
 import { retryOnConflict } from '../client/conflict-retry.ts';
 import type { ExaminedNode, ExaminedUser, Finding } from '../diagnosis/finding.ts';
 import { examine, uncheckedNote } from '../diagnosis/findings.ts';
+import { type AskedNode, machineFindings, ownAddressFindings } from '../diagnosis/machine-findings.ts';
 import { type ExaminedNetwork, subnetFindings } from '../diagnosis/subnet-findings.ts';
 import { parseChoice } from '../flags/value-parsers.ts';
 import { print, printExact, printNote } from '../output/output.ts';
 
 const renewalWaitMs = 20_000;
 const renewalPollMs = 1_000;
+
+interface Info {
+  readonly Swarm?: AskedNode;
+  readonly SystemTime?: string;
+}
 
 interface Report {
   readonly findings: readonly Finding[];
@@ -46,17 +52,39 @@ function textOf({ where, what, remedy }: Finding): string {
 }
 
 async function reportOf(client: ApiClient): Promise<Report> {
-  const [nodes, services, checks, users, networks] = await Promise.all([
+  const info = client.get<Info>('/info').catch(() => undefined);
+  try {
+    return await clusterReportOf(client, info);
+  } catch (error) {
+    // A manager at a new address does not hear the leader, so it can report only about itself.
+    const findings = ownAddressFindings([], (await info)?.Swarm);
+    if (findings.length === 0) throw error;
+    return { findings, scope: 'on this node', note: `the cluster was not checked: ${messageOf(error)}` };
+  }
+}
+
+async function clusterReportOf(client: ApiClient, asked: Promise<Info | undefined>): Promise<Report> {
+  const [nodes, services, checks, users, networks, info] = await Promise.all([
     client.get<ExaminedNode[]>('/nodes'),
     client.get<Service[]>('/services'),
     client.get<HostChecks>('/swarm/checks').catch(messageOf),
     // Only admins may list them.
     client.get<ExaminedUser[]>('/users').catch(() => []),
     client.get<ExaminedNetwork[]>('/networks'),
+    asked,
   ]);
   const counted = ({ length }: unknown[], noun: string) => `${length} ${noun}${length === 1 ? '' : 's'}`;
   return {
-    findings: [...examine(nodes, services, checks, users), ...subnetFindings(nodes, networks)],
+    findings: [
+      ...ownAddressFindings(nodes, info?.Swarm),
+      ...machineFindings(
+        nodes,
+        typeof checks === 'string' ? [] : checks.BlockedPorts,
+        Date.parse(info?.SystemTime ?? ''),
+      ),
+      ...examine(nodes, services, checks, users),
+      ...subnetFindings(nodes, networks),
+    ],
     scope: `on ${counted(nodes, 'node')} and in ${counted(services, 'service')}`,
     note: uncheckedNote(nodes),
   };

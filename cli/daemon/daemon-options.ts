@@ -20,7 +20,7 @@ export interface DaemonOptions {
   readonly advertiseAddress: string | undefined;
   /** HOST:PORT, or empty for none; undefined: the advertised host with the port of gossip-relay.ts. */
   readonly gossipAddress?: string | undefined;
-  readonly hostname: string;
+  readonly hostname: AgentOptions['hostname'];
   readonly genericResources?: readonly GenericResource[];
   readonly engine: Engine;
   /** The host's network, for networks between hosts; undefined: none. */

@@ -6,7 +6,6 @@
  * cluster.
  */
 import { mkdirSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
 import { Agent } from '../../agent/agent.ts';
 import type { HeldIdentity } from '../../agent/identity/identity-options.ts';
 import { AgentIdentity } from '../../agent/identity/node-identity.ts';
@@ -20,6 +19,8 @@ import type {
   SwarmInitRequest,
   SwarmJoinRequest,
 } from '../../manager/api/api-host.ts';
+import { awaitReplacements } from '../../manager/last-manager-shutdown.ts';
+import { keepAddressCurrent } from '../../manager/manager-address.ts';
 import type { Metrics } from '../../manager/metrics.ts';
 import { ManagerServer, type ManagerStart } from '../../manager/server.ts';
 import type { SessionMessage__Output as SessionMessage } from '../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
@@ -27,24 +28,18 @@ import type { NodeId } from '../../proto/objects/ids.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, type Random } from '../../proto/runtime/runtime.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
+import { NodeAddresses } from './addresses/node-addresses.ts';
+import { sourceAddressTowards } from './addresses/route-source.ts';
 import { type ClusterStart, startNewCluster, startRestoredCluster } from './cluster-bootstrap.ts';
 import { agentOptionsOf, type DaemonOptions, managerOptionsOf } from './daemon-options.ts';
 import { bringBack, finishMoves, type LeftSwarm, removeExpired, setAside } from './directory/left-swarms.ts';
-import {
-  chooseSettings,
-  type NodeSettings,
-  namesAddress,
-  readSettings,
-  settingsFile,
-  writeSettings,
-} from './directory/node-settings.ts';
+import { type NodeSettings, namesAddress } from './directory/node-settings.ts';
 import {
   directoriesOf,
   holdsLog,
   refuseNewerState,
   requireNoLog,
   requireOtherManagers,
-  requireSettings,
 } from './directory/stored-state.ts';
 import { withPort } from './host-addresses.ts';
 import { depart, departureOf, leavesAsManager } from './leave-cluster.ts';
@@ -79,7 +74,7 @@ export class Daemon implements ApiHost {
   readonly metrics: Metrics;
   readonly #options: DaemonOptions;
   readonly #identity: AgentIdentity;
-  #settings: NodeSettings | undefined;
+  readonly #addresses: NodeAddresses;
   #state: MembershipState = { kind: 'none' };
   #changingRole: Promise<void> | undefined;
   /** The daemon stops or leaves its cluster: its role no longer changes. */
@@ -90,6 +85,7 @@ export class Daemon implements ApiHost {
     this.clock = options.clock;
     this.random = options.random;
     this.log = options.log;
+    this.#addresses = new NodeAddresses(options);
     const { clock, random, log } = options;
     this.#identity = new AgentIdentity({
       directory: directoriesOf(options.dataDir).certificates,
@@ -123,7 +119,7 @@ export class Daemon implements ApiHost {
     let held: HeldIdentity | undefined;
     try {
       refuseNewerState(dataDir);
-      this.#settings = readSettings(dataDir);
+      this.#addresses.load();
       held = await this.#identity.load();
       if (held) await this.#resume(held, undefined);
       else requireNoLog(dataDir);
@@ -140,7 +136,9 @@ export class Daemon implements ApiHost {
     this.#identity.stop();
     if (this.#state.kind !== 'member') return;
     const { agent, manager } = this.#state;
+    const sinceMs = this.clock.now();
     await agent.stop(end);
+    if (end === 'host' && manager) await awaitReplacements(manager.manager, sinceMs, this.clock);
     await manager?.stop({ orderly: true });
     // A manager that is just starting writes to the directory that the next daemon will open.
     await Promise.race([this.#changingRole, delay(this.clock, roleEndTimeoutMs)]);
@@ -151,7 +149,8 @@ export class Daemon implements ApiHost {
   }
 
   unreadiness = () => unreadinessOf(this.#state);
-  advertiseAddress = (): string => (this.#settings?.advertiseAddress ?? '').replace(/:\d+$/, '');
+  advertiseAddress = (): string => this.#addresses.advertisedHost;
+  addressWarning = () => (this.unreadiness() === undefined ? undefined : this.#addresses.warning);
 
   async engine(): Promise<EngineFacts | undefined> {
     return this.#options.engine.facts().catch(() => undefined);
@@ -179,11 +178,11 @@ export class Daemon implements ApiHost {
     make: (settings: NodeSettings) => Promise<ClusterStart>,
   ) {
     requireOutside(this.#state);
-    const settings = this.#settingsFor(addresses);
+    const settings = this.#addresses.choose(addresses);
     this.#state = { kind: 'pending' };
     try {
       const { identity, start } = await make(settings);
-      this.#saveSettings(settings);
+      this.#addresses.save(settings);
       const held = await this.#identity.adopt(identity, start.unlockKey);
       const manager = await this.#startManager(held, start);
       const agent = await this.#becomeMember(manager, [settings.advertiseAddress]);
@@ -206,11 +205,10 @@ export class Daemon implements ApiHost {
       return findManagers(this.#state.agent, hints, this.clock);
     }
     requireOutside(this.#state);
-    const settings = this.#settingsFor(request);
     this.#state = { kind: 'pending' };
     let agent: Agent | undefined;
     try {
-      this.#saveSettings(settings);
+      this.#addresses.save(this.#addresses.choose(request, await sourceAddressTowards(remotes)));
       await storeFirstManagers(directoriesOf(this.#options.dataDir).agent, remotes);
       const held = await this.#identity.obtain({ token, addresses: remotes, availability });
       const isManager = held.certificate.role === 'manager';
@@ -232,8 +230,8 @@ export class Daemon implements ApiHost {
     const isManager = leavesAsManager(this.#state, dataDir, force);
     this.#isEnding = true;
     try {
-      const { warnings, others } = await depart(this.#state, isManager, dataDir, this.log);
-      const departure = departureOf(warnings, await this.#clearMembership(isManager), others);
+      const left = await depart(this.#state, isManager, dataDir, this.log);
+      const departure = departureOf(left, await this.#clearMembership(isManager));
       if (departure.note) this.log.warn({}, departure.note);
       return departure;
     } finally {
@@ -274,7 +272,7 @@ export class Daemon implements ApiHost {
 
   async #resume(held: HeldIdentity, unlockKey: string | undefined): Promise<void> {
     const { role, nodeId } = held.certificate;
-    requireSettings(this.#options.dataDir, this.#settings);
+    await this.#addresses.resume(held);
     const manager = role === 'manager' ? await this.#resumeManager(held, unlockKey) : undefined;
     if (role === 'manager' && !manager) requireOtherManagers(this.#options.dataDir, nodeId);
     await this.#becomeMember(manager, []);
@@ -303,15 +301,21 @@ export class Daemon implements ApiHost {
   async #onRefused(error: ShoalError): Promise<void> {
     const state = this.#state;
     if (state.kind !== 'member' || this.#isEnding) return;
-    this.#state = { kind: 'error', held: this.#identity.current(), message: error.message };
+    this.#state = stateAfter(error, this.#identity.current());
     this.log.error({}, error.message);
     await state.agent.stop();
     await state.manager?.stop({ orderly: false });
   }
 
+  /** A copy must not renew the node's certificate, and must not take the node over when the original restarts. */
+  #onDuplicate(error: ShoalError): Promise<void> {
+    this.#identity.stop();
+    return this.#onRefused(error);
+  }
+
   /** Continues as the only manager, from its disk, at the addresses that `request` names or else at its previous ones. */
   async #forceNewCluster(request: SwarmInitRequest): Promise<string> {
-    const settings = namesAddress(request) ? this.#settingsFor(request) : this.#requireSettings();
+    const settings = namesAddress(request) ? this.#addresses.choose(request) : this.#addresses.current;
     const { agent, manager } = await this.#runningManager();
     manager.manager.refuseWithoutState();
     const unlockKey = manager.manager.store.cluster()?.Private.UnlockKey;
@@ -321,7 +325,7 @@ export class Daemon implements ApiHost {
     await manager.stop({ orderly: false });
     let alone: ManagerServer;
     try {
-      this.#saveSettings(settings);
+      this.#addresses.save(settings);
       alone = await this.#startManager(held, { kind: 'force-new-cluster', unlockKey });
     } catch (error) {
       this.#state = stateAfter(error, held);
@@ -349,7 +353,7 @@ export class Daemon implements ApiHost {
 
   #startManager(held: HeldIdentity, start: ManagerStart): Promise<ManagerServer> {
     return ManagerServer.start({
-      ...managerOptionsOf(this.#options, held, this.#requireSettings()),
+      ...managerOptionsOf(this.#options, held, this.#addresses.current),
       start,
       metrics: this.metrics,
       sealIdentity: (unlockKey, alongside) => this.#identity.sealUnder(unlockKey, alongside),
@@ -359,12 +363,13 @@ export class Daemon implements ApiHost {
   /** Starts the agent, and sends it the leader that this node's manager knows. */
   async #becomeMember(manager: ManagerServer | undefined, remotes: readonly string[]): Promise<Agent> {
     const { engine, runDir, log } = this.#options;
-    const { dataPathAddress } = this.#requireSettings();
+    const { dataPathAddress } = this.#addresses.current;
     const agent = new Agent({
       ...agentOptionsOf(this.#options),
       identity: this.#identity,
       dataPathAddress,
       managers: remotes,
+      onDuplicate: (error) => void this.#onDuplicate(error),
       onProgrammed: (tookMs) => this.metrics.observeProgramming(tookMs),
       ...agentNetwork(this.#options.hostNetwork, dataPathAddress),
     });
@@ -397,6 +402,15 @@ export class Daemon implements ApiHost {
     };
     server.manager.raft.onChange(hint);
     hint();
+    keepAddressCurrent({
+      manager: server.manager,
+      address: this.#addresses.current.advertiseAddress,
+      identity: () => this.#requireIdentity().identity,
+      sessionLeader: () => (agent.session.kind === 'established' ? agent.session.address : undefined),
+      isRunning: () => !this.#isEnding && managerOf(this.#state) === server.manager,
+      clock: this.clock,
+      log: this.log,
+    });
   }
 
   /** A new certificate is used at once; if its role is another one, the node changes its role. */
@@ -484,34 +498,16 @@ export class Daemon implements ApiHost {
     // First: at the next start, a log without an identity would be taken for a lost certificate, which is an error.
     this.#removeLog();
     await this.#identity.clear();
-    this.#settings = undefined;
-    for (const path of [directoriesOf(dataDir).agent, join(dataDir, settingsFile)])
-      rmSync(path, { recursive: true, force: true });
+    rmSync(directoriesOf(dataDir).agent, { recursive: true, force: true });
+    this.#addresses.clear();
     // When the agent did not run, its containers remain: the stored id lets the next start remove them.
     if (wasMember) forgetNodeId(runDir);
     return kept;
-  }
-
-  #settingsFor(
-    request: Pick<SwarmInitRequest, 'ListenAddr' | 'AdvertiseAddr' | 'DataPathAddr'>,
-  ): NodeSettings {
-    const { ListenAddr: listen, AdvertiseAddr: advertise, DataPathAddr: dataPath } = request;
-    return chooseSettings({ listen, advertise, dataPath }, this.#options);
-  }
-
-  #saveSettings(settings: NodeSettings): void {
-    writeSettings(this.#options.dataDir, settings);
-    this.#settings = settings;
   }
 
   #requireIdentity(): HeldIdentity {
     const held = this.#identity.current();
     if (held) return held;
     throw new ShoalError('internal', 'this node has no identity');
-  }
-
-  #requireSettings(): NodeSettings {
-    if (this.#settings) return this.#settings;
-    throw new ShoalError('internal', 'this node has no addresses yet');
   }
 }

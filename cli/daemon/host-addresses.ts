@@ -1,4 +1,5 @@
 /** Addresses: parsed, looked up by the name of an interface, and guessed when none was given. */
+import { isIP } from 'node:net';
 import { type NetworkInterfaceInfo, networkInterfaces } from 'node:os';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 
@@ -42,13 +43,34 @@ export function portOf(address: string): number {
   return Number(address.slice(address.lastIndexOf(':') + 1));
 }
 
+/** Whether a listener on `host` accepts connections to every address. */
+export function isWildcard(host: string): boolean {
+  return host === '0.0.0.0' || host === '[::]';
+}
+
+export function isLoopback(host: string): boolean {
+  return /^127\.[\d.]+$/.test(host) || host === '[::1]' || host === 'localhost';
+}
+
+/** Whether an interface of this machine has the address `host`. */
+export function isOwnAddress(host: string): boolean {
+  const own = Object.values(networkInterfaces()).flatMap((infos) => infos ?? []);
+  return isLoopback(host) || own.some(({ address }) => host === address || host === `[${address}]`);
+}
+
+/** Whether `host` is an IP address that this machine does not have. Names are not resolved, and don't count. */
+export function isAbsentAddress(host: string): boolean {
+  return isIP(host.replace(/^\[|\]$/g, '')) !== 0 && !isOwnAddress(host);
+}
+
 /**
- * The address at which other nodes reach this one: the one it listens on if that is specific, else the only
- * address of this machine. Throws 'invalid-argument' when there are several, as Docker does.
+ * The address at which other nodes reach this one: the one it listens on if that is specific, else `routeSource`, its
+ * address towards the managers, else the only address of this machine. Throws 'invalid-argument' when there are several,
+ * as Docker does.
  */
-export function guessAdvertiseAddress(listenAddress: string): string {
-  const host = hostOf(listenAddress);
-  if (host !== '0.0.0.0' && host !== '[::]') return listenAddress;
+export function guessAdvertiseAddress(listenAddress: string, routeSource?: string): string {
+  if (!isWildcard(hostOf(listenAddress))) return listenAddress;
+  if (routeSource !== undefined) return `${routeSource}:${portOf(listenAddress)}`;
   const own = Object.entries(networkInterfaces()).flatMap(([name, infos]) =>
     (infos ?? []).filter(isUsable).map((info) => ({ name, address: info.address })),
   );

@@ -35,6 +35,8 @@ interface Left {
   readonly warnings: readonly string[];
   /** Addresses of the other managers of a manager's swarm. */
   readonly others: readonly string[];
+  /** The host is a copy of a node that stays in the swarm. */
+  readonly isDuplicate?: true;
 }
 
 /** Stops the node's tasks, and removes a manager from the Raft group. */
@@ -45,12 +47,15 @@ export async function depart(
   log: Log,
 ): Promise<Left> {
   if (state.kind !== 'member') {
+    // The member that the other managers count is the original, which must stay.
+    if (state.kind === 'error' && state.isDuplicate) return { warnings: [], others: [], isDuplicate: true };
     const others = isManager ? otherManagersOf(dataDir, nodeIdOf(state)) : [];
     return { warnings: others.length > 0 ? [notRemovedWarning] : [], others };
   }
   const { agent, manager } = state;
   const group = manager ? await leaveGroup(manager, log) : { warnings: [], others: [] };
-  const warnings = await agent.leave();
+  // A manager announces nothing, because `leave --undo` continues with its state.
+  const warnings = await agent.leave(manager === undefined);
   await manager?.stop({ orderly: false });
   return { ...group, warnings: [...group.warnings, ...warnings] };
 }
@@ -74,14 +79,12 @@ async function leaveGroup(server: ManagerServer, log: Log): Promise<Left> {
   }
 }
 
-/** The answer for a node that has left. `kept`: its state if it was a manager; `others`: addresses of the other managers. */
-export function departureOf(
-  warnings: readonly string[],
-  kept: LeftSwarm | undefined,
-  others: readonly string[],
-): Departure {
+/** The answer for a node that has left. `kept`: its state if it was a manager. */
+export function departureOf({ warnings, others, isDuplicate }: Left, kept: LeftSwarm | undefined): Departure {
   if (!kept) return { warnings };
   const where = `Its state is kept in ${kept.path} until ${new Date(kept.untilMs).toISOString().slice(0, 10)}.`;
+  if (isDuplicate)
+    return { warnings, note: `This host was a copy of a manager, which stays in its swarm. ${where}` };
   const note =
     others.length === 0
       ? `This node was the last manager of its swarm. ${where} To bring the swarm back, run: shoal swarm leave --undo ${kept.name}`

@@ -8,6 +8,7 @@ import type { ManagerServer } from '../../manager/server.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { NodeCertificate } from '../../proto/pki/certificate.ts';
 import { lockedMessage } from '../../proto/pki/credentials.ts';
+import { isDuplicateNode } from '../../proto/rpc/duplicate-node.ts';
 import { assertNever, isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 
@@ -16,7 +17,13 @@ export type MembershipState =
   | { readonly kind: 'pending' }
   | { readonly kind: 'locked'; readonly nodeId: NodeId }
   | { readonly kind: 'member'; readonly agent: Agent; manager: ManagerServer | undefined }
-  | { readonly kind: 'error'; readonly held: HeldIdentity | undefined; readonly message: string };
+  | {
+      readonly kind: 'error';
+      readonly held: HeldIdentity | undefined;
+      readonly message: string;
+      /** Another host runs as this node. */
+      readonly isDuplicate?: boolean;
+    };
 
 /** Attaches a container of the node's engine to a network of the cluster; see Agent.attachContainer. */
 export function attachContainer(
@@ -100,7 +107,8 @@ export function unreadinessOf(state: MembershipState): string | undefined {
 
 /** The state after a failed start: locked, or the error's message. */
 export function stateAfter(error: unknown, held: HeldIdentity | undefined): MembershipState {
-  if (!isShoalError(error, 'locked')) return { kind: 'error', held, message: messageOf(error) };
+  if (!isShoalError(error, 'locked'))
+    return { kind: 'error', held, message: messageOf(error), isDuplicate: isDuplicateNode(error) };
   // The error names the node when its key is sealed. Earlier versions sealed the log alone; the certificate names it then.
   const nodeId = (error.details.nodeId ?? held?.certificate.nodeId ?? '') as NodeId;
   return { kind: 'locked', nodeId };

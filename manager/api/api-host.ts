@@ -215,5 +215,7 @@ export interface ApiHost {
   attachContainer(network: string, names: readonly string[]): Promise<ContainerNetwork>;
   /** The address that this node advertises to the cluster. */
   readonly advertiseAddress: () => string;
+  /** Set while the node can't work in its cluster and that address is not on its host; says what to do. */
+  readonly addressWarning?: () => string | undefined;
   readonly version: string;
 }

@@ -19,7 +19,8 @@ import {
 } from '../../proto/rpc/grpc-status.ts';
 import { closeWith, sinkOf } from '../../proto/rpc/grpc-stream.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
-import type { Agent, Dispatcher } from './dispatcher.ts';
+import type { Agent } from './connection.ts';
+import type { Dispatcher } from './dispatcher.ts';
 import type { KeepaliveWatch } from './liveness/keepalive-monitor.ts';
 import { type ManagerPeer, wireLeader } from './message-conversion.ts';
 import type { NodeRestarts } from './node-restarts.ts';
@@ -144,11 +145,11 @@ export function registerRestart(
   requireCaller: RequireCaller = requireRole,
 ): void {
   server.addService('Restart', {
-    Announce: unaryHandler(async ({ session_id = '', host_stops = false }, call) => {
+    Announce: unaryHandler(async ({ session_id = '', host_stops = false, leaves = false }, call) => {
       const { nodeId } = callingAgent(call, requireCaller);
       const active = restarts();
       if (active === undefined) throw notLeader(leader()?.address);
-      return { grace_ms: await active.announce(nodeId, session_id, host_stops) };
+      return { grace_ms: await active.announce(nodeId, session_id, host_stops, leaves) };
     }),
   });
 }

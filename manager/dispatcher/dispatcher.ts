@@ -24,11 +24,14 @@ import type { View } from '../model/view.ts';
 import { AssignmentStream } from './assignment-stream.ts';
 import { concernsAgent } from './assignments.ts';
 import { Coalescer } from './coalescer.ts';
+import type { Agent, Connection } from './connection.ts';
 import { wireDuration } from './container-spec.ts';
 import { EndpointPublisher, type WatchHandle } from './endpoints/endpoint-publisher.ts';
 import type { Probed } from './liveness/host-probe.ts';
 import { KeepaliveMonitor } from './liveness/keepalive-monitor.ts';
+import { SessionClaims } from './liveness/session-claims.ts';
 import {
+  awaitNodesMs,
   basePeriodMsOf,
   downAfterMs,
   heartbeatPeriodMs,
@@ -38,7 +41,8 @@ import {
 } from './liveness/session-heartbeats.ts';
 import { SlowDaemons } from './liveness/slow-daemons.ts';
 import { isShoalAgent, isStockEngine } from './message-conversion.ts';
-import { readyFields, sessionMessage } from './registration.ts';
+import { Registrar } from './registrar.ts';
+import { sessionMessage } from './registration.ts';
 import { SendQueue } from './send-queue.ts';
 import { nodeNotFound, notLeader, stockManager } from './session-errors.ts';
 import { changeForReport, type Report, StatusBatch } from './status-batch.ts';
@@ -51,15 +55,6 @@ const nanosPerMillisecond = 1_000_000;
 const stockReturnMs = 15_000;
 /** The delay before a failed proposal that a node is down is retried. */
 const retryDownMs = 1_000;
-
-/** A calling agent, from its certificate and connection. */
-export interface Agent {
-  readonly nodeId: NodeId;
-  /** The role in its certificate. */
-  readonly role: 'manager' | 'worker';
-  /** The address of its side of the connection, without the port. */
-  readonly address: string;
-}
 
 export interface DispatcherOptions {
   readonly store: View & { onCommit(listener: (commit: Commit) => void): () => void };
@@ -81,18 +76,6 @@ export interface SessionHandle extends StreamHandle {
   readonly sessionId: string;
 }
 
-interface Connection {
-  readonly nodeId: NodeId;
-  readonly sessionId: string;
-  readonly sink: Sink<WireSession>;
-  readonly coalescer: Coalescer;
-  /** The agent closed its session stream, or is about to. Its node is down if it does not reconnect in time. */
-  hasLeft: boolean;
-  /** The content of the session message has changed since the last one was created. */
-  isStale: boolean;
-  assignments: AssignmentStream | undefined;
-}
-
 export class Dispatcher {
   readonly #store: DispatcherOptions['store'];
   readonly #clock: Clock;
@@ -106,8 +89,7 @@ export class Dispatcher {
   readonly #connections = new Map<NodeId, Connection>();
   /** The state of the nodes' data planes: sent, programmed and failed. */
   readonly endpoints: EndpointPublisher;
-  /** By node, the number of descriptions that are being stored. */
-  readonly #describing = new Map<NodeId, number>();
+  readonly #registrar: Registrar;
   #registering = 0;
   #unsubscribe: (() => void) | undefined;
 
@@ -117,6 +99,7 @@ export class Dispatcher {
     this.#random = options.random;
     this.#log = options.log;
     this.#batch = new StatusBatch(options.propose);
+    this.#registrar = new Registrar(this.#batch, options.clock, options.log);
     this.endpoints = new EndpointPublisher({
       store: options.store,
       clock: options.clock,
@@ -143,10 +126,7 @@ export class Dispatcher {
   /** Starts on a new leader. Nodes that were ready get time to connect to it, and more of it after a restore. */
   start(): void {
     if (this.#unsubscribe !== undefined) return;
-    const { AwaitNodesUntilMs = 0, AwaitNodesMs = Number.POSITIVE_INFINITY } =
-      this.#store.cluster()?.Private ?? {};
-    const restoredMs = Math.min(AwaitNodesUntilMs - this.#clock.now(), AwaitNodesMs);
-    const graceMs = Math.max(downAfterMs(this.#periodMs()), restoredMs);
+    const graceMs = Math.max(downAfterMs(this.#periodMs()), awaitNodesMs(this.#store, this.#clock.now()));
     this.#unsubscribe = this.#store.onCommit((commit) => this.#onCommit(commit));
     this.endpoints.start(graceMs);
     this.#loopTime.start();
@@ -188,20 +168,22 @@ export class Dispatcher {
   /**
    * Registers an agent: stores its description, sets its node to ready, and sends it a session message, now and
    * whenever its node, the managers or the keys change. Rejects with `not-found` when the node is no longer in the
-   * cluster, and with `failed-precondition` for a stock engine with a manager's certificate.
+   * cluster, and with `failed-precondition` for a stock engine with a manager's certificate. Another host can't take an
+   * open session over: see session-claims.ts.
    */
   async session(agent: Agent, request: WireSessionRequest, sink: Sink<WireSession>): Promise<SessionHandle> {
     this.#requireStarted();
     const node = this.#requireNode(agent.nodeId);
     if (agent.role === 'manager' && !isShoalAgent(request.description)) throw stockManager(agent.nodeId);
     const previous = this.#connections.get(agent.nodeId);
+    this.#registrar.refuseSecondHost(node, agent, previous);
     if (previous) this.#end(previous, new ShoalError('conflict', 'the node opened a newer session'));
 
-    const connection = this.#connect(agent.nodeId, sink);
+    const connection = this.#connect(agent, sink);
     this.#table.register(agent.nodeId, connection.sessionId);
     this.#registering += 1;
     try {
-      await this.#storeReady(node, agent, request);
+      await this.#registrar.storeReady(node, agent, request);
     } catch (error) {
       if (this.#isCurrent(connection)) {
         // The description was not stored, so the node keeps its state and gets as much time as after a change of
@@ -231,7 +213,7 @@ export class Dispatcher {
 
   /** Records a heartbeat. Returns the time until the next one. Throws when the session is not the current one. */
   heartbeat(nodeId: NodeId, sessionId: string): WireHeartbeat {
-    this.#requireSession(nodeId, sessionId);
+    this.#requireSession(nodeId, sessionId).claims.onHeartbeat();
     const periodMs = this.#periodMs();
     this.#table.beat(nodeId, periodMs);
     return { period: wireDuration(periodMs * nanosPerMillisecond) };
@@ -305,11 +287,12 @@ export class Dispatcher {
     return this.endpoints.isWithheld(taskId);
   }
 
-  #connect(nodeId: NodeId, sink: Sink<WireSession>): Connection {
+  #connect({ nodeId, address }: Agent, sink: Sink<WireSession>): Connection {
     const connection: Connection = {
       nodeId,
       sessionId: newId<Id<'session'>>(this.#random),
       sink,
+      claims: new SessionClaims(address),
       hasLeft: false,
       isStale: false,
       assignments: undefined,
@@ -323,21 +306,6 @@ export class Dispatcher {
     };
     this.#connections.set(nodeId, connection);
     return connection;
-  }
-
-  async #storeReady(node: ClusterNode, agent: Agent, request: WireSessionRequest): Promise<void> {
-    const { fields, isStored } = readyFields(node, agent.address, request);
-    // An earlier session's description may still be in the process of being stored; this one must be stored after it.
-    const storing = this.#describing.get(node.ID) ?? 0;
-    if (isStored && storing === 0) return;
-    this.#describing.set(node.ID, storing + 1);
-    try {
-      await this.#batch.add({ op: 'merge', kind: 'node', id: node.ID, fields });
-    } finally {
-      const remaining = (this.#describing.get(node.ID) ?? 1) - 1;
-      if (remaining > 0) this.#describing.set(node.ID, remaining);
-      else this.#describing.delete(node.ID);
-    }
   }
 
   #periodMs(): number {
@@ -414,6 +382,9 @@ export class Dispatcher {
         const { HeartbeatPeriod } = event.object.Spec.Dispatcher;
         if (event.previous?.Spec.Dispatcher.HeartbeatPeriod !== HeartbeatPeriod) {
           this.#table.changePeriod(this.#periodMs());
+        }
+        if (event.previous?.Private.AwaitNodesUntilMs !== event.object.Private.AwaitNodesUntilMs) {
+          this.#table.awaitExpected(awaitNodesMs(this.#store, this.#clock.now()));
         }
         isForAll ||=
           event.previous?.TLSInfo !== event.object.TLSInfo ||

@@ -65,23 +65,22 @@ export class NodeRestarts {
 
   /**
    * The session's daemon is about to stop, with or without its host. Resolves with its grace period in ms when that
-   * is committed. Throws when the session is not the current one.
+   * is committed. `leaves`: the tasks end as with `hostStops`, but because the node leaves the cluster. Throws when the session is not the current one.
    */
-  async announce(nodeId: NodeId, sessionId: string, hostStops: boolean): Promise<number> {
+  async announce(nodeId: NodeId, sessionId: string, hostStops: boolean, leaves = false): Promise<number> {
     const { store, propose, dispatcher, clock, log } = this.#options;
     const graceMs = hostStops ? 0 : restartGraceMsOf(store.cluster()?.Spec);
     if (!hostStops && graceMs === 0) return 0;
+    const Message = leaves ? 'it has left the swarm' : 'its host shuts down';
     await dispatcher.leave(nodeId, sessionId, () => {
       const Addr = store.get('node', nodeId)?.Status.Addr ?? '';
       const Status = hostStops
-        ? ({ State: 'down', Message: 'its host shuts down', Addr } as const)
+        ? ({ State: 'down', Message, Addr } as const)
         : restartingStatus(Addr, clock.now() + graceMs);
       return propose([{ op: 'merge', kind: 'node', id: nodeId, fields: { Status } }]);
     });
-    log.info(
-      { node: nodeId, graceMs },
-      hostStops ? 'the node’s host shuts down' : 'the node’s daemon restarts',
-    );
+    const event = hostStops ? 'the node’s host shuts down' : 'the node’s daemon restarts';
+    log.info({ node: nodeId, graceMs }, leaves ? 'the node leaves the swarm' : event);
     return graceMs;
   }
 

@@ -218,6 +218,8 @@ export interface ClusterNode extends Meta<NodeId> {
   Problems?: NodeProblem[];
   /** The addresses, routes and resolvers of its host; absent for stock engines and older agents. */
   HostNetworks?: readonly HostNetwork[];
+  /** The last host that was refused because it had this node's identity too. RefusedAt: RFC 3339. */
+  Duplicate?: { Addr: string; RefusedAt: string };
   /** Present while the node is a member of the managers' group; kept by the leader. */
   ManagerStatus?: {
     Leader?: boolean;

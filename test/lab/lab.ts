@@ -73,6 +73,8 @@ export interface ShoaldOptions {
   readonly flags?: readonly string[];
   /** Added to the daemon's environment, each as NAME=VALUE. */
   readonly environment?: readonly string[];
+  /** Starts it without --listen-addr and --advertise-addr, as the package does. */
+  readonly choosesAddresses?: true;
 }
 
 /** One host. The address of h1 ends with .11, that of h2 with .12, and so on. */
@@ -132,11 +134,11 @@ export class LabHost {
 
   /** The command line of shoald. */
   #shoaldProgram(options: ShoaldOptions): string[] {
+    const addresses = ['--listen-addr', `${this.address}:2377`, '--advertise-addr', `${this.address}:2377`];
     const flags = [
       ['--data-dir', this.dataDir],
       ['--host', `unix://${this.shoalSocket}`],
-      ['--listen-addr', `${this.address}:2377`],
-      ['--advertise-addr', `${this.address}:2377`],
+      options.choosesAddresses ? [] : addresses,
       ['--engine', `unix://${this.dockerSocket}`],
       ['--metrics-addr', '127.0.0.1:9323'],
     ].flat();

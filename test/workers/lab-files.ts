@@ -21,6 +21,8 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/docker/docker-cli': { seconds: 40, feature: 'the stock docker command' },
   'lab/docker/docker-flags': { seconds: 78 },
   'lab/docker/engine': { seconds: 30, hasTwoEngines: true },
+  'lab/hosts/changed-addresses': { seconds: 75 },
+  'lab/hosts/changed-machines': { seconds: 115 },
   'lab/hosts/host-networks': { seconds: 80 },
   'lab/hosts/unusable-networks': { seconds: 70 },
   'lab/hosts/real-programs': { seconds: 60, hasTwoEngines: true },

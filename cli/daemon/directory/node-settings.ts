@@ -12,6 +12,8 @@ export interface NodeSettings {
   readonly advertiseAddress: string;
   /** Host only; absent where it is the advertised one. */
   readonly dataPathAddress?: string;
+  /** The daemon's --advertise-addr at its last start, by which a change is noticed; empty without the flag. */
+  readonly advertiseFlag?: string;
 }
 
 export const settingsFile = 'node.json';
@@ -34,6 +36,7 @@ export function readSettings(dataDir: string): NodeSettings | undefined {
       listenAddress: withPort(String(read.listenAddress ?? ''), 'listenAddress'),
       advertiseAddress: withPort(String(read.advertiseAddress ?? ''), 'advertiseAddress'),
       ...(read.dataPathAddress ? { dataPathAddress: String(read.dataPathAddress) } : {}),
+      ...(typeof read.advertiseFlag === 'string' ? { advertiseFlag: read.advertiseFlag } : {}),
     };
   } catch (cause) {
     if (isShoalError(cause, 'not-supported')) throw cause;
@@ -75,12 +78,14 @@ export function chooseSettings(
     readonly listen: string | undefined;
     readonly advertise: string | undefined;
     readonly dataPath?: string | undefined;
+    /** This host's address towards the managers that it joins. */
+    readonly routeSource?: string | undefined;
   },
   flags: { readonly listenAddress: string; readonly advertiseAddress: string | undefined },
 ): NodeSettings {
   const isDefault = !asked.listen || asked.listen === stockListenAddress;
   const listenAddress = isDefault ? flags.listenAddress : listenOn(asked.listen);
-  const advertiseAddress = advertised(asked.advertise, listenAddress, flags);
+  const advertiseAddress = advertised(asked.advertise, listenAddress, flags, asked.routeSource);
   const dataPath = asked.dataPath ? ofInterface(asked.dataPath, 'DataPathAddr') : '';
   const isOwn = dataPath === '' || dataPath === hostOf(advertiseAddress);
   if (!isOwn && isIP(dataPath) === 0) {
@@ -101,10 +106,11 @@ function advertised(
   asked: string | undefined,
   listenAddress: string,
   flags: { readonly listenAddress: string; readonly advertiseAddress: string | undefined },
+  routeSource: string | undefined,
 ): string {
   const port = portOf(listenAddress);
   if (asked) return withPort(ofInterface(asked, 'AdvertiseAddr'), 'AdvertiseAddr', port);
-  if (!flags.advertiseAddress) return guessAdvertiseAddress(listenAddress);
+  if (!flags.advertiseAddress) return guessAdvertiseAddress(listenAddress, routeSource);
   const flag = withPort(ofInterface(flags.advertiseAddress, '--advertise-addr'), '--advertise-addr', port);
   return listenAddress === flags.listenAddress ? flag : `${hostOf(flag)}:${port}`;
 }

@@ -26,7 +26,11 @@ export function systemRoutes(host: ApiHost, engine: EngineClient): Router {
   });
   routes.get('/info', async (_request, response) => {
     const [facts, Swarm] = await Promise.all([engineFacts(host), swarmInfo(host)]);
-    response.json({ ...infoResponse(host, facts), Swarm });
+    const info = infoResponse(host, facts);
+    const AddressWarning = host.addressWarning?.();
+    if (AddressWarning === undefined) return void response.json({ ...info, Swarm });
+    const Warnings = [...(Array.isArray(info.Warnings) ? info.Warnings : []), AddressWarning];
+    response.json({ ...info, Warnings, Swarm: { ...Swarm, AddressWarning } });
   });
   return routes;
 }

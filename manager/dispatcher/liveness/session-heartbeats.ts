@@ -36,6 +36,12 @@ export function basePeriodMsOf(view: View): number {
   return nanoseconds ? nanoseconds / 1e6 : defaultPeriodMs;
 }
 
+/** How much longer the nodes are awaited after a restore, or after the only manager got another address. */
+export function awaitNodesMs(view: View, now: number): number {
+  const { AwaitNodesUntilMs = 0, AwaitNodesMs = Number.POSITIVE_INFINITY } = view.cluster()?.Private ?? {};
+  return Math.min(AwaitNodesUntilMs - now, AwaitNodesMs);
+}
+
 /**
  * The heartbeat period for `nodeCount` nodes, at least `basePeriodMs`, when the event loop is late by `latenessMs`.
  */
@@ -129,6 +135,14 @@ export class SessionTable {
     const entry: Entry = { sessionId: undefined, afterMs, dueMs: 0, timer: undefined };
     this.#entries.set(nodeId, entry);
     this.#extend(nodeId, entry, afterMs);
+  }
+
+  /** Gives the nodes that have not connected to this leader yet at least `afterMs` from now on. */
+  awaitExpected(afterMs: number): void {
+    const atMs = this.#time.ms() + afterMs;
+    for (const [nodeId, entry] of this.#entries) {
+      if (entry.sessionId === undefined && entry.dueMs < atMs) this.#extend(nodeId, entry, afterMs);
+    }
   }
 
   /** Whether `sessionId` is the node's current session. */

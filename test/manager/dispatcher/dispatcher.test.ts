@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
-import { type Agent, Dispatcher } from '../../../manager/dispatcher/dispatcher.ts';
+import type { Agent } from '../../../manager/dispatcher/connection.ts';
+import { Dispatcher } from '../../../manager/dispatcher/dispatcher.ts';
 import { downAfterMs, heartbeatPeriodMs } from '../../../manager/dispatcher/liveness/session-heartbeats.ts';
 import type { AssignmentsMessage__Output } from '../../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
 import type { SessionMessage__Output } from '../../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';

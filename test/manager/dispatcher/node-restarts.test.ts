@@ -71,6 +71,16 @@ class Harness extends TestBed {
 }
 
 describe('restarts of daemons', () => {
+  it('a node that leaves the swarm is down at once, with that reason', async () => {
+    const bed = new Harness();
+    assert.equal(await bed.restarts.announce(node1, await bed.register(), true, true), 0);
+    assert.deepEqual(bed.node(node1).Status, {
+      State: 'down',
+      Message: 'it has left the swarm',
+      Addr: '10.0.0.1',
+    });
+  });
+
   it('waits for a node for the grace period, and then marks it as down', async () => {
     const bed = new Harness();
     const graceMs = await bed.restarts.announce(node1, await bed.register(), false);

@@ -93,6 +93,17 @@ describe('session table', () => {
     assert.deepEqual(missed, [{ nodeId: live, atMs: 20_000 + downAfterMs(periodMs) }]);
   });
 
+  it('gives more time only to nodes that have not connected, when they are awaited', async () => {
+    table.forget(dead);
+    table.expect(dead, downAfterMs(periodMs));
+    table.awaitExpected(60_000);
+    await clock.virtual.run(70_000);
+    assert.deepEqual(missed, [
+      { nodeId: live, atMs: downAfterMs(periodMs) },
+      { nodeId: dead, atMs: 60_000 },
+    ]);
+  });
+
   it('waits for the nodes of the previous leader for as long as many are returning', async () => {
     table.clear();
     const startMs = clock.monotonicMs();

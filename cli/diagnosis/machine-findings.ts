@@ -1,0 +1,65 @@
+/** Finds machines that were cloned or got another address. Pure. */
+import { isIP } from 'node:net';
+import type { PortPath } from '../../proto/objects/host-checks.ts';
+import { type ExaminedNode, type Finding, nameOf } from './finding.ts';
+
+/** A refused daemon asks again only when it restarts, so the managers can't tell when its host is gone. */
+const duplicateShownMs = 3_600_000;
+
+/** What the daemon that answers `doctor` reports about itself in /info. */
+export interface AskedNode {
+  readonly NodeID: string;
+  readonly AddressWarning?: string;
+}
+
+export function machineFindings(
+  nodes: readonly ExaminedNode[],
+  blockedPorts: readonly PortPath[],
+  nowMs: number,
+): Finding[] {
+  return nodes.flatMap((node) => [
+    ...duplicateFindings(node, nodes, nowMs),
+    ...movedManagerFindings(node, blockedPorts),
+  ]);
+}
+
+function duplicateFindings(node: ExaminedNode, nodes: readonly ExaminedNode[], nowMs: number): Finding[] {
+  if (node.Duplicate === undefined) return [];
+  const { Addr, RefusedAt } = node.Duplicate;
+  const hasJoined = nodes.some(({ Status }) => Status.Addr === Addr && Status.State === 'ready');
+  if (hasJoined || nowMs - Date.parse(RefusedAt) > duplicateShownMs) return [];
+  const leave = `shoal swarm leave${node.Spec.Role === 'manager' ? ' --force' : ''}`;
+  return [
+    {
+      where: nameOf(node),
+      what: `two hosts have the same node id: ${node.Status.Addr} runs as this node, and ${Addr} was refused at ${RefusedAt}`,
+      remedy: `if ${Addr} is the copy, on it: ${leave}, then join it again\nif ${node.Status.Addr} is the copy: stop shoald there and delete its data directory, then on ${Addr}: systemctl restart shoald`,
+    },
+  ];
+}
+
+function movedManagerFindings(node: ExaminedNode, blockedPorts: readonly PortPath[]): Finding[] {
+  const { Status, ManagerStatus } = node;
+  if (ManagerStatus === undefined || Status.State !== 'ready') return [];
+  // A moved manager counts as reachable while the leader receives its requests for votes.
+  const isBlocked = blockedPorts.some(({ To, Use }) => To === node.ID && Use === 'cluster');
+  if (ManagerStatus.Reachability === 'reachable' && !isBlocked) return [];
+  const advertised = ManagerStatus.Addr.replace(/:\d+$/, '');
+  if (isIP(advertised) === 0 || advertised === Status.Addr) return [];
+  const where = nameOf(node);
+  return [
+    {
+      where,
+      what: `it advertises ${advertised} to the other managers, but connects from ${Status.Addr}`,
+      remedy: `if its address has changed, on ${where}: set "advertise-addr" to "${Status.Addr}" in /etc/shoal/shoald.json, then systemctl restart shoald`,
+    },
+  ];
+}
+
+/** The finding of a manager that does not have its advertised address. It explains most others, so it comes first. */
+export function ownAddressFindings(nodes: readonly ExaminedNode[], asked: AskedNode | undefined): Finding[] {
+  if (!asked?.AddressWarning) return [];
+  const node = nodes.find(({ ID }) => ID === asked.NodeID);
+  const [what = '', ...steps] = asked.AddressWarning.split('. ');
+  return [{ where: node ? nameOf(node) : 'this node', what, remedy: steps.join('\n') }];
+}

@@ -1,0 +1,76 @@
+/** Admits agents that open a session. In: their requests. Out: their nodes' descriptions in the store, or refusals. */
+import type { SessionRequest__Output as WireSessionRequest } from '../../proto/generated/docker/swarmkit/v1/SessionRequest.ts';
+import type { NodeId } from '../../proto/objects/ids.ts';
+import type { ClusterNode } from '../../proto/objects/objects.ts';
+import { duplicateNode } from '../../proto/rpc/duplicate-node.ts';
+import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import type { Clock, Log } from '../../proto/runtime/runtime.ts';
+import type { Agent, Connection } from './connection.ts';
+import { readyFields } from './registration.ts';
+import type { StatusBatch } from './status-batch.ts';
+
+/** Stock engines and older agents keep asking after a refusal. It is recorded only this often. */
+const recordEveryMs = 60_000;
+
+export class Registrar {
+  readonly #batch: StatusBatch;
+  readonly #clock: Clock;
+  readonly #log: Log;
+  /** By node, the number of descriptions that are being stored. */
+  readonly #describing = new Map<NodeId, number>();
+
+  constructor(batch: StatusBatch, clock: Clock, log: Log) {
+    this.#batch = batch;
+    this.#clock = clock;
+    this.#log = log;
+  }
+
+  /** Throws when `agent` must not replace `open`, the session of its node, because another host has it. */
+  refuseSecondHost(node: ClusterNode, agent: Agent, open: Connection | undefined): void {
+    if (open === undefined || open.hasLeft) return;
+    const verdict = open.claims.claim(agent.address);
+    if (verdict === 'replace') return;
+    const holder = plainAddress(open.claims.address);
+    if (verdict === 'wait') {
+      throw new ShoalError('unavailable', `node ${node.ID} still has a session from ${holder}: try again`);
+    }
+    this.#recordDuplicate(node, plainAddress(agent.address));
+    throw duplicateNode(node.ID, holder, agent.role);
+  }
+
+  /** Stores the node's description, and that it is ready. */
+  async storeReady(node: ClusterNode, agent: Agent, request: WireSessionRequest): Promise<void> {
+    const { fields, isStored } = readyFields(node, agent.address, request);
+    // An earlier session's description may still be in the process of being stored; this one must be stored after it.
+    const storing = this.#describing.get(node.ID) ?? 0;
+    if (isStored && storing === 0) return;
+    this.#describing.set(node.ID, storing + 1);
+    try {
+      await this.#batch.add({ op: 'merge', kind: 'node', id: node.ID, fields });
+    } finally {
+      const remaining = (this.#describing.get(node.ID) ?? 1) - 1;
+      if (remaining > 0) this.#describing.set(node.ID, remaining);
+      else this.#describing.delete(node.ID);
+    }
+  }
+
+  #recordDuplicate(node: ClusterNode, Addr: string): void {
+    const now = this.#clock.now();
+    if (node.Duplicate && Math.abs(now - Date.parse(node.Duplicate.RefusedAt)) < recordEveryMs) return;
+    this.#log.warn(
+      { node: node.ID, address: node.Status.Addr, refused: Addr },
+      'two hosts have the same node id; the second one is refused',
+    );
+    const fields = { Duplicate: { Addr, RefusedAt: new Date(now).toISOString() } };
+    this.#batch.add({ op: 'merge', kind: 'node', id: node.ID, fields }).catch((error: unknown) => {
+      this.#log.warn(
+        { node: node.ID, error: messageOf(error) },
+        "can't store that a second host was refused",
+      );
+    });
+  }
+}
+
+function plainAddress(address: string): string {
+  return address.replace(/^::ffff:/, '');
+}

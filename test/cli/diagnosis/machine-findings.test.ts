@@ -1,0 +1,50 @@
+import assert from 'node:assert/strict';
+import type { ExaminedNode } from '../../../cli/diagnosis/finding.ts';
+import { machineFindings } from '../../../cli/diagnosis/machine-findings.ts';
+import { makeNode } from '../../manager/dispatcher/cluster.ts';
+
+const at = (Addr: string, fields: Partial<ExaminedNode> = {}) =>
+  makeNode(Addr, { Status: { State: 'ready', Addr }, ...fields } as Parameters<typeof makeNode>[1]);
+const cloned = at('10.0.0.1', { Duplicate: { Addr: '10.0.0.2', RefusedAt: new Date(0).toISOString() } });
+const manager = (Reachability: 'reachable' | 'unreachable', Addr: string) =>
+  at('10.0.0.2', { ManagerStatus: { Reachability, Addr } });
+
+describe('shoal doctor on machines that changed', () => {
+  for (const [title, nodes, minutes, expected] of [
+    [
+      'names both hosts of a node id',
+      [cloned],
+      59,
+      /10\.0\.0\.1 runs as this node, and 10\.0\.0\.2 was refused/,
+    ],
+    ['forgets a clone after an hour', [cloned], 61, /^$/],
+    ['forgets a clone that has joined as a node of its own', [cloned, at('10.0.0.2')], 1, /^$/],
+    [
+      'names both addresses of a moved manager',
+      [manager('unreachable', '10.0.0.1:2377')],
+      0,
+      /advertises 10\.0\.0\.1 .* from 10\.0\.0\.2/,
+    ],
+    ['accepts a reachable manager with two addresses', [manager('reachable', '10.0.0.1:2377')], 0, /^$/],
+    ['does not compare a name with an address', [manager('unreachable', 'h1:2377')], 0, /^$/],
+  ] as const) {
+    it(title, () => {
+      const findings = machineFindings(nodes, [], minutes * 60_000);
+      assert.match(findings.map(({ what }) => what).join('\n'), expected);
+    });
+  }
+
+  it('names a moved manager that counts as reachable when its port does not answer', () => {
+    const moved = manager('reachable', '10.0.0.1:2377');
+    const path = {
+      From: cloned.ID,
+      FromAddress: '',
+      To: moved.ID,
+      Address: '10.0.0.1',
+      Port: 2377,
+      Protocol: 'tcp',
+      Use: 'cluster',
+    } as const;
+    assert.match(machineFindings([moved], [path], 0)[0]?.remedy ?? '', /"advertise-addr" to "10\.0\.0\.2"/);
+  });
+});
