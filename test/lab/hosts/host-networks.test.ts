@@ -1,6 +1,6 @@
 /** Hosts on 10.0.0.0/16 with further networks of their own, which the cluster's networks must leave alone. */
 import assert from 'node:assert/strict';
-import { clientOf, nodesSeenBy } from '../cluster.ts';
+import { clientOf, nodesSeenBy, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, nodeNamed, waitForReason, waitForRunning, webServer } from '../requests.ts';
 
@@ -151,20 +151,21 @@ describe('lab: the networks of hosts', function () {
 
   it('a published port answers every request while the engine prunes its networks', async () => {
     const ingressId = async () => (await h2.engine('network', 'ls', '-q', '--filter', 'name=ingress')).stdout;
+    const prune = async (...command: string[]) =>
+      assert.match((await h2.engine(...command)).stdout, /Deleted Networks:[^:]*ingress/);
     const [stop, log] = ['stop', 'requests'].map((name) => `/run/${lab.name}/${name}`);
     const request = `curl -sm2 ${h2.address}:8080 || echo failed`;
     const load = onSwitch(
       `until [ -e ${stop} ]; do ${request}; sleep 0.02; done >${log}; sort ${log} | uniq -c`,
     );
     try {
-      for (const command of ['system prune -f', 'network prune -f', 'system prune -af']) {
-        assert.match((await h2.engine(...command.split(' '))).stdout, /Deleted Networks:[^:]*ingress/);
-        await waitFor(
-          'the engine to have the network again',
-          boundMs,
-          async () => (await ingressId()) !== '',
-        );
-      }
+      await prune('network', 'prune', '-f');
+      await waitFor('the engine to have the network again', boundMs, async () => (await ingressId()) !== '');
+      await prune('system', 'prune', '-af');
+      // A task that needs the network at once is not rejected.
+      await create(h1, 'late', '-p', '8081:80', '--constraint', 'node.hostname==h2', ...killed, ...idle);
+      await waitForRunning(h1, 'late', 1);
+      assert.equal((await tasksOf(h1, 'late')).length, 1);
     } finally {
       await onSwitch(`touch ${stop}`);
     }
