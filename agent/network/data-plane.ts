@@ -124,6 +124,8 @@ export class DataPlane {
   #isSyncQueued = false;
   /** Resolves when the last queued change of rules has succeeded or failed. */
   #synced: Promise<unknown> = Promise.resolve();
+  /** Whether that change failed, and none has succeeded since. */
+  #haveRulesFailed = false;
   /** The state whose rules were programmed last. */
   #programmedState: DesiredDataPlane = emptyDataPlane;
   /** Addresses that no rule leads to any more and whose conntrack entries are still to be deleted. */
@@ -220,12 +222,19 @@ export class DataPlane {
   /** Applies an update from a manager. */
   follow(update: EndpointsUpdate): void {
     if (update.has_attachments) this.#options.attachments?.answered(update.attachments ?? []);
-    const before = this.#received;
+    const [before, accepted] = [this.#received, this.#desired];
     this.#received = withUpdate(before, update);
     this.#desired = this.#guard.accept(this.#received);
     this.#latency.received(this.#desired.revision, update.complete === true);
-    if (before.networks !== this.#received.networks) this.#invalidate();
-    this.#dnsUpdated = this.#dns.setState(this.#desired, update);
+    const haveNetworksChanged =
+      before.networks !== this.#received.networks || accepted.networks !== this.#desired.networks;
+    if (haveNetworksChanged) this.#invalidate();
+    // An update of networks may contain refused ones, so the DNS server gets the whole state then.
+    const hasRefusals = accepted.networks.length < before.networks.length || this.#guard.refusals.length > 0;
+    this.#dnsUpdated = this.#dns.setState(
+      this.#desired,
+      haveNetworksChanged && hasRefusals ? undefined : update,
+    );
     this.#changeRules();
     this.#schedule(gatherMs);
   }
@@ -241,6 +250,7 @@ export class DataPlane {
     // The reconciliation that follows reads the kernel and reports the error.
     programmed.then((desired) => this.#confirm(desired)).catch(() => {});
     this.#synced = programmed.catch(() => {
+      this.#haveRulesFailed = true;
       this.#readiness.suspend();
       this.#schedule(gatherMs);
     });
@@ -252,6 +262,7 @@ export class DataPlane {
    * deleting conntrack entries takes long on a busy host and must not add up.
    */
   #confirm(desired: DesiredDataPlane): Promise<void> {
+    this.#haveRulesFailed = false;
     this.#drained = [...this.#drained, ...drainedAddresses(this.#programmedState, desired)];
     this.#programmedState = desired;
     this.#confirmed = this.#confirmed.then(async () => {
@@ -446,7 +457,9 @@ export class DataPlane {
     }
     this.#problems = withDurations(problems, this.#problems, clock.monotonicMs());
     this.#hasReconciled = true;
-    this.#readiness.settle(desired, this.#reconciler.engineNames, this.#reconciler.present, problems);
+    // A change of rules may have failed after this reconciliation's own.
+    if (!this.#haveRulesFailed)
+      this.#readiness.settle(desired, this.#reconciler.engineNames, this.#reconciler.present, problems);
     // After a failure everything is checked again, the engine's networks included: no step may be assumed to
     // be done.
     if (problems.length > 0) {

@@ -128,6 +128,7 @@ describe('lab: the networks of hosts', function () {
     const refusal =
       /on node h2, network partly is refused, because its subnet 10\.91\.8\.0\/24 overlaps the host's LAN/;
     await waitForReason(h1, 'pinned', refusal);
+    assert.equal((await nodeNamed(h1, 'h2')).Problems?.length, 1);
     assert.doesNotMatch(await on(h2, 'ip route show table all'), /10\.91\.8\./);
     await on(h2, 'ip address flush dev lan');
     await waitForRunning(h1, 'pinned', 1);
