@@ -10,7 +10,7 @@ import { silentLog } from '../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../simulation/effects/clock.ts';
 import { SimulatedDisk } from '../simulation/effects/disk.ts';
 import { seededRandom } from '../simulation/effects/random.ts';
-import { oldFormats, placeOldFormat } from './formats/formats.ts';
+import { oldVersions, placeOldFormat } from './formats/formats.ts';
 
 const nodeId = 'node000000000000000000001' as NodeId;
 const self = { raftId: 1, nodeId, address: '192.168.0.1:2377' };
@@ -19,7 +19,7 @@ class Bed {
   readonly clock = new VirtualClock();
   readonly disk = new SimulatedDisk({ clock: this.clock, flushMs: 0.3 });
   manager!: Manager;
-  readonly #ids = seededRandom(99);
+  readonly #ids = seededRandom(100);
   #starts = 0;
 
   async start(start: RaftStart): Promise<Manager> {
@@ -86,7 +86,7 @@ function check({ store }: Manager): void {
 }
 
 describe('data of earlier versions', () => {
-  for (const version of oldFormats) {
+  for (const version of oldVersions) {
     describe(version, () => {
       it('is opened, continued, and opened again', async () => {
         const bed = new Bed();

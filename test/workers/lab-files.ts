@@ -25,6 +25,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/hosts/changed-machines': { seconds: 115 },
   'lab/hosts/host-networks': { seconds: 80 },
   'lab/hosts/unusable-networks': { seconds: 70 },
+  'lab/hosts/profiles': { seconds: 50 },
   'lab/hosts/real-programs': { seconds: 60, hasTwoEngines: true },
   'lab/hosts/firewall-diagnosis': { seconds: 120 },
   'lab/maintenance/cleanup': { seconds: 40, hasTwoEngines: true },

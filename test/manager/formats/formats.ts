@@ -8,9 +8,12 @@ const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..', '..', '..
 const formats = join(root, 'test', 'manager', 'formats');
 
 /** Versions with a folder. */
-export const oldFormats: readonly string[] = readdirSync(formats, { withFileTypes: true })
+export const oldVersions: readonly string[] = readdirSync(formats, { withFileTypes: true })
   .filter((entry) => entry.isDirectory())
   .map((entry) => entry.name);
+
+/** The versions whose snapshots have a format that is no longer written. */
+export const oldFormats: readonly string[] = ['0.1.0'];
 
 const read = new Map<string, readonly { readonly name: string; readonly data: Uint8Array }[]>();
 
