@@ -29,6 +29,7 @@ import {
 } from './network/bridge/container-attachments.ts';
 import type { KernelRules } from './network/capability-probe.ts';
 import { DataPlane, type DataPlaneOptions } from './network/data-plane.ts';
+import { DirectQueries } from './network/dns/direct-queries.ts';
 import { DnsServer } from './network/dns/dns-server.ts';
 import { DnsSupervisor } from './network/dns/dns-supervisor.ts';
 import { HostResolver } from './network/dns/host-resolver.ts';
@@ -396,7 +397,8 @@ export class Agent {
       hasContainers: async (desired) =>
         (await within(this.#options.clock, stopTimeoutMs, holdsContainers(desired, addressesInUse))) ?? true,
     });
-    networks.useDataPlane(plane, new TaskResolvers(dns, new HostResolver(clock)));
+    const direct = new DirectQueries(dataPlane.kernel, log);
+    networks.useDataPlane(plane, new TaskResolvers(dns, new HostResolver(clock), direct));
     this.#attachments = attachments;
     return plane;
   }

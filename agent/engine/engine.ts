@@ -47,6 +47,14 @@ export interface ContainerState {
   readonly healthOutput: string;
   /** Its health check; absent before it was started, and without one. */
   readonly healthCheck?: ContainerHealthCheck;
+  /** Absent until it has been inspected, and where the engine has no networks. */
+  readonly network?: {
+    readonly hostname: string;
+    /** How many networks it is connected to. */
+    readonly count: number;
+    /** Whether it may change its own routes and firewall. */
+    readonly isAdmin: boolean;
+  };
   /** The published ports with their actual host ports. */
   readonly ports: readonly {
     readonly protocol: string;
@@ -54,6 +62,9 @@ export interface ContainerState {
     readonly publishedPort: number;
   }[];
 }
+
+/** `connect`: to a network. */
+export type ContainerAction = 'start' | 'die' | 'oom' | 'destroy' | 'health_status' | 'connect';
 
 /**
  * An event after which a container is inspected again. `engine-lost`: the event stream broke. `engine-back`:
@@ -63,7 +74,7 @@ export type EngineEvent =
   | {
       readonly kind: 'container';
       readonly containerId: string;
-      readonly action: 'start' | 'die' | 'oom' | 'destroy' | 'health_status';
+      readonly action: ContainerAction;
     }
   | { readonly kind: 'engine-lost'; readonly reason: string }
   | { readonly kind: 'engine-back' };

@@ -16,7 +16,7 @@ import {
   taskIdLabel,
 } from '../engine/container-spec.ts';
 import { createdContainer } from '../engine/created-container.ts';
-import type { ContainerRequest, ContainerState, Engine } from '../engine/engine.ts';
+import type { ContainerAction, ContainerRequest, ContainerState, Engine } from '../engine/engine.ts';
 import { type AgentStatus, desiredOf, type WireTask } from '../message-conversion.ts';
 import { isMissingNetwork } from '../network/bridge/bridge-plan.ts';
 import type { TaskNetworks } from '../network/bridge/task-networks.ts';
@@ -156,7 +156,7 @@ export class TaskController {
   }
 
   /** To be called for events of the task's container. */
-  onContainerChange(action: 'start' | 'die' | 'oom' | 'destroy' | 'health_status'): void {
+  onContainerChange(action: ContainerAction): void {
     // Only this controller starts the container, and inspects it afterwards.
     if (action !== 'start') this.#inspectAgain();
   }
@@ -457,8 +457,8 @@ export class TaskController {
     if (typeof view !== 'object') return;
     if (typeof before !== 'object' || before.id !== view.id || before.phase !== view.phase) {
       this.#listener.onContainer(view.id);
-      this.#options.networks.onContainer(this.#task, view);
     }
+    this.#options.networks.onContainer(this.#task, view);
     const ports = view.ports.length > 0 ? view.ports : this.#status.ports;
     this.#status = {
       ...this.#status,

@@ -28,6 +28,8 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/hosts/profiles': { seconds: 50 },
   'lab/hosts/real-programs': { seconds: 60, hasTwoEngines: true },
   'lab/hosts/firewall-diagnosis': { seconds: 120 },
+  'lab/hosts/firewalls': { seconds: 60, hasTwoEngines: true },
+  'lab/hosts/resolvers': { seconds: 80, hasTwoEngines: true },
   'lab/maintenance/cleanup': { seconds: 40, hasTwoEngines: true },
   'lab/maintenance/doctor': { seconds: 90 },
   'lab/monitoring/alerts': { seconds: 150 },

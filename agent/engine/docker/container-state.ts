@@ -7,8 +7,13 @@ const healthOutputLength = 300;
 export interface InspectAnswer {
   Id: string;
   Name: string;
-  Config: HealthConfig & { Labels?: Record<string, string> | null; Tty?: boolean };
-  HostConfig?: { LogConfig?: { Config?: Record<string, string> | null }; Memory?: number };
+  Config: HealthConfig & { Labels?: Record<string, string> | null; Tty?: boolean; Hostname?: string };
+  HostConfig?: {
+    LogConfig?: { Config?: Record<string, string> | null };
+    Memory?: number;
+    Privileged?: boolean;
+    CapAdd?: string[] | null;
+  };
   State: {
     Status: string;
     FinishedAt?: string;
@@ -19,6 +24,7 @@ export interface InspectAnswer {
     Health?: { Status?: string; Log?: { ExitCode: number; Output: string }[] | null } | null;
   };
   NetworkSettings?: {
+    Networks?: Record<string, unknown> | null;
     Ports?: Record<string, { HostIp: string; HostPort: string }[] | null> | null;
   };
 }
@@ -55,7 +61,21 @@ export function stateOf(answer: InspectAnswer): ContainerState {
         ? ''
         : lastCheck.Output.trim().slice(-healthOutputLength),
     ...(healthCheck && { healthCheck }),
+    network: networkOf(answer),
     ports: portsOf(answer.NetworkSettings?.Ports ?? {}),
+  };
+}
+
+function networkOf({
+  Config,
+  HostConfig,
+  NetworkSettings,
+}: InspectAnswer): NonNullable<ContainerState['network']> {
+  const hasCapability = HostConfig?.CapAdd?.some((name) => /^(?:CAP_)?(?:NET_ADMIN|ALL)$/i.test(name));
+  return {
+    hostname: Config.Hostname ?? '',
+    count: Object.keys(NetworkSettings?.Networks ?? {}).length,
+    isAdmin: HostConfig?.Privileged === true || hasCapability === true,
   };
 }
 

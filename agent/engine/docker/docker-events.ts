@@ -4,7 +4,7 @@
  */
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, delay, type Random, type Timer } from '../../../proto/runtime/runtime.ts';
-import type { EngineEvent } from '../engine.ts';
+import type { ContainerAction, EngineEvent } from '../engine.ts';
 import { jsonLines } from '../stream-decoder.ts';
 import type { DockerApi } from './docker-api.ts';
 
@@ -13,8 +13,7 @@ const lastReconnectMs = 2_000;
 const pingEveryMs = 5_000;
 /** Longer than a busy engine needs on a machine with few processors. */
 const pingTimeoutMs = 10_000;
-const watchedActions = ['start', 'die', 'oom', 'destroy', 'health_status'] as const;
-type WatchedAction = (typeof watchedActions)[number];
+const watchedActions = ['start', 'die', 'oom', 'destroy', 'health_status', 'connect'] as const;
 
 export interface EventSource {
   readonly api: DockerApi;
@@ -56,7 +55,7 @@ async function readEvents(
   signal.addEventListener('abort', end, { once: true });
   const stopPings = startPings(source, connection);
   try {
-    const filters = JSON.stringify({ type: ['container'], event: watchedActions });
+    const filters = JSON.stringify({ type: ['container', 'network'], event: watchedActions });
     const events = await source.api.stream({
       method: 'GET',
       path: '/events',
@@ -108,10 +107,17 @@ function startPings({ api, clock }: EventSource, connection: AbortController): (
   };
 }
 
+interface ListedEvent {
+  readonly Type?: string;
+  readonly Action?: string;
+  readonly Actor?: { readonly ID?: string; readonly Attributes?: { readonly container?: string } };
+  readonly id?: string;
+}
+
 function readEvent(event: unknown): EngineEvent | undefined {
-  const { Action, Actor, id } = event as { Action?: string; Actor?: { ID?: string }; id?: string };
-  const action = Action?.split(':')[0];
-  const containerId = Actor?.ID ?? id;
-  if (containerId === undefined || !watchedActions.includes(action as WatchedAction)) return undefined;
-  return { kind: 'container', containerId, action: action as WatchedAction };
+  const { Type, Action, Actor, id } = event as ListedEvent;
+  const action = Action?.split(':')[0] as ContainerAction;
+  const containerId = Type === 'network' ? Actor?.Attributes?.container : (Actor?.ID ?? id);
+  if (containerId === undefined || !watchedActions.includes(action)) return undefined;
+  return { kind: 'container', containerId, action };
 }

@@ -119,7 +119,7 @@ export class TaskNetworks {
       }),
     );
     if (!networks.some(({ nameservers }) => nameservers.length > 0)) return { kind: 'networks', networks };
-    await this.#resolvers?.add(task);
+    await this.#resolvers?.prepare(task, networks);
     const resolvConf = await this.#resolvers?.resolvConfOf(task);
     return { kind: 'networks', networks, ...(resolvConf && { resolvConf }) };
   }
@@ -129,10 +129,9 @@ export class TaskNetworks {
     this.#uses.set(task.id ?? '', networkIdsOf(task));
   }
 
-  /** To be called when the task's container is found, starts or ends. Once it has ended, its addresses may be used again. */
-  onContainer(task: WireTask, { phase, health }: ContainerState): void {
-    if (phase === 'exited' || phase === 'dead') this.#resolvers?.remove(task.id ?? '');
-    else void this.#resolvers?.add(task, health !== 'none');
+  /** To be called with each state of the task's container. */
+  onContainer(task: WireTask, container: ContainerState): void {
+    this.#resolvers?.onContainer(task, container);
   }
 
   /** Records that the task's container is gone. */

@@ -58,6 +58,8 @@ export interface LocalContainer {
   readonly addresses: Readonly<Record<string, readonly string[]>>;
   /** The DNS servers that it has for other names (`--dns`). */
   readonly nameservers: readonly string[];
+  /** Those that the engine's resolver has for it, also while it starts or stops. */
+  readonly names?: readonly string[];
   /** The id of its service, if it is a task with a health check. */
   readonly checkedServiceId?: string;
 }
@@ -82,6 +84,7 @@ export class DnsZone {
   /** Containers that are no tasks: their addresses by lower-case name, and their names by address. */
   #containers = new Multimap<string>();
   #containerAt = new Multimap<string>();
+  /** By network id, and by address as well as by lower-case name. */
   readonly #local = { tasks: new Multimap<LocalContainer>(), others: new Multimap<LocalContainer>() };
   /** In the order in which they answer. */
   #networks: readonly DesiredNetwork[] = [];
@@ -106,6 +109,7 @@ export class DnsZone {
     for (const container of containers) {
       for (const [networkId, addresses] of Object.entries(container.addresses)) {
         for (const address of addresses) index.add(networkId, address, container);
+        for (const name of lowerCase(container.names ?? [])) index.add(networkId, `name ${name}`, container);
       }
     }
     this.#local[kind] = index;
@@ -182,6 +186,9 @@ export class DnsZone {
     const address = addressOfReverse(name) ?? '';
     const [target] = networks.flatMap((network) => [
       ...this.#taskAt.get(network.id, address).map((task) => `${task.name}.${task.taskId}.${network.name}`),
+      ...this.#local.tasks
+        .get(network.id, address)
+        .flatMap(({ names: [first] = [] }) => (first ? `${first}.${network.name}` : [])),
       ...this.#containerAt.get(network.id, address).map((container) => `${container}.${network.name}`),
       ...this.#serviceAt.get(network.id, address).map((service) => service.name),
     ]);
@@ -222,6 +229,7 @@ export class DnsZone {
     const addresses = [
       ...addressesOn([...tasks, ...byContainerName], networkId),
       ...this.#containers.get(networkId, name),
+      ...this.#local.tasks.get(networkId, `name ${name}`).flatMap((one) => one.addresses[networkId] ?? []),
     ];
     return addresses.length > 0 ? addresses : undefined;
   }

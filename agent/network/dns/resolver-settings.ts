@@ -11,7 +11,7 @@ export interface ResolverSettings {
 }
 
 /** The address of the engine's resolver in each container. */
-const engineResolver = '127.0.0.11';
+export const engineResolver = '127.0.0.11';
 export const resolvConfPath = '/etc/resolv.conf';
 const defaultEngineConfig = '/etc/docker/daemon.json';
 
