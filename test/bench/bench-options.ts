@@ -18,3 +18,10 @@ export interface Bench {
   readonly missing: () => string | undefined;
   readonly run: (options: BenchOptions) => Promise<Metric[]>;
 }
+
+/** SHOAL_BENCH_TINY=1 only tests that a bench works: it runs once, as small and short as possible, and judges no limit. */
+export const isTiny = process.env.SHOAL_BENCH_TINY === '1';
+
+export function sized<T>(full: T, tiny: T): T {
+  return isTiny ? tiny : full;
+}

@@ -8,40 +8,11 @@
  * turns of 100 ms, which shows as stalls of half a second.
  */
 import { commandLine, countAbove0 } from '../command-line.ts';
-import type { Bench } from './bench-options.ts';
-import { convergence } from './convergence.ts';
-import { dashboard } from './dashboard/dashboard.ts';
-import { dataplane } from './dataplane.ts';
-import { failover } from './failover.ts';
-import { lists } from './lists.ts';
-import { overload } from './overload/overload.ts';
-import { raft } from './raft/raft.ts';
-import { raftGrowth } from './raft/raft-growth.ts';
+import { isTiny, sized } from './bench-options.ts';
+import { benches } from './benches.ts';
 import { memberCommand, runMember } from './raft/raft-member.ts';
-import { raftScale } from './raft/raft-scale.ts';
-import { recovery } from './raft/recovery.ts';
 import { type Line, lineOf, type Summary, type Verdict } from './report.ts';
 import { agents } from './scale/agents.ts';
-import { idle } from './scale/idle.ts';
-import { scheduler } from './scheduler.ts';
-import { startup } from './startup.ts';
-
-const benches: readonly Bench[] = [
-  startup,
-  failover,
-  raft,
-  raftGrowth,
-  raftScale,
-  lists,
-  dashboard,
-  scheduler,
-  recovery,
-  dataplane,
-  convergence,
-  overload,
-  agents,
-  idle,
-];
 
 function help(): string {
   const rows = benches.map(({ name, description }) => `  ${name.padEnd(11)} ${description}`);
@@ -53,6 +24,8 @@ function help(): string {
     '  --runs N   how often ours is measured',
     '  --no-peer  ours only',
     '  --json     nothing but one line of JSON a metric on standard output',
+    '',
+    '  SHOAL_BENCH_TINY=1 runs a bench once at a tiny size and judges no limit',
     '',
     '  agents only:',
     '  --nodes N,N   the sizes of the clusters',
@@ -93,7 +66,7 @@ async function main(): Promise<number> {
     },
   });
   const bench = benches.find(({ name }) => name === positionals[0]);
-  const runs = values.runs === undefined ? undefined : countAbove0('runs', values.runs);
+  const runs = values.runs === undefined ? sized(undefined, 1) : countAbove0('runs', values.runs);
   const nodes = values.nodes?.split(',').map((count) => countAbove0('nodes', count));
   const managers = values.managers === undefined ? undefined : countAbove0('managers', values.managers);
   if (bench === undefined || (bench !== agents && (nodes ?? managers) !== undefined)) {
@@ -110,7 +83,7 @@ async function main(): Promise<number> {
   const lines = metrics.map((metric) => lineOf(bench.name, metric));
   if (!values.json) console.error(`\n${tableOf(lines)}\n`);
   for (const line of lines) console.log(JSON.stringify(line));
-  return lines.some((line) => line.holds === false) ? 1 : 0;
+  return !isTiny && lines.some((line) => line.holds === false) ? 1 : 0;
 }
 
 if (process.argv[2] === memberCommand) {

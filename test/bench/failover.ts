@@ -1,16 +1,16 @@
 /**
  * Hosts that lose power: how long until another leader accepts a write, until the host's tasks run on other hosts,
- * and until the host is ready again after it was switched on. Each run has a new lab of 3 managers and 2 workers.
+ * and until the host is ready again after it was switched on. At full size each run has a new lab of 3 managers and 2 workers.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { type LabHost, labMissing, waitFor } from '../lab/lab.ts';
-import type { Bench, BenchOptions } from './bench-options.ts';
+import { type Bench, type BenchOptions, sized } from './bench-options.ts';
 import { type ListedTask, labUp, MeasuredCluster, type Side } from './measured-cluster.ts';
 import type { Limit, Metric } from './report.ts';
 
 const managers = 3;
-const hosts = 5;
-const replicas = 10;
+const hosts = sized(5, 4);
+const replicas = sized(10, 4);
 const defaultRuns = 3;
 const peerRuns = 1;
 const boundMs = 150_000;

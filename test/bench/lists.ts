@@ -6,13 +6,13 @@
 import { createServiceChanges } from '../../manager/model/services/service-changes.ts';
 import { asId, type NodeId, newId } from '../../proto/objects/ids.ts';
 import { TestApi, TestHost, testNode, testTask } from '../manager/api/host.ts';
-import type { Bench, BenchOptions } from './bench-options.ts';
+import { type Bench, type BenchOptions, sized } from './bench-options.ts';
 import type { Metric } from './report.ts';
 
-const whole = { services: 5_000, tasksEach: 4, nodes: 100 };
+const whole = sized({ services: 5_000, tasksEach: 4, nodes: 100 }, { services: 80, tasksEach: 4, nodes: 10 });
 const quarter = 4;
 const defaultRuns = 5;
-const atATime = 500;
+const atATime = sized(500, 20);
 
 export const lists: Bench = {
   name: 'lists',

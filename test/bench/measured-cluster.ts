@@ -7,10 +7,13 @@ import { text as readText } from 'node:stream/consumers';
 import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
 import { formCluster } from '../lab/cluster.ts';
 import { Lab, type LabHost, waitFor } from '../lab/lab.ts';
+import { sized } from './bench-options.ts';
 
 export type Side = 'ours' | 'peer';
 
-const requestTimeoutMs = 5_000;
+const requestTimeoutMs = sized(5_000, 30_000);
+/** Not the port 2377 of our daemon, so that both can run on one host. */
+const swarmPort = 2387;
 
 /** The fields of a task that a task list has. */
 export type ListedTask = Pick<Task, 'ID' | 'NodeID' | 'Slot' | 'DesiredState' | 'Status'>;
@@ -27,6 +30,7 @@ export class MeasuredCluster {
   /** Makes the lab's hosts a cluster with this number of managers. */
   async form(managers: number): Promise<void> {
     if (this.side === 'ours') return formCluster(this.lab, managers);
+    await this.lab.allow(swarmPort);
     const [first, ...others] = this.lab.hosts;
     await first!.engine(...swarmInit(first!));
     for (const [index, host] of others.entries()) {
@@ -117,9 +121,8 @@ export class MeasuredCluster {
   }
 }
 
-/** Not the port 2377 of our daemon, so that both can run on one host. */
 function swarmAddress(host: LabHost): string {
-  return `${host.address}:2387`;
+  return `${host.address}:${swarmPort}`;
 }
 
 function swarmInit(host: LabHost): string[] {

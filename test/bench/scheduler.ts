@@ -16,13 +16,15 @@ import { asId, newId, type TaskId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
 import { makeCluster, makeNode, makeSpec } from '../manager/orchestrator/world/objects.ts';
-import type { Bench, BenchOptions } from './bench-options.ts';
+import { type Bench, type BenchOptions, sized } from './bench-options.ts';
 import type { Metric } from './report.ts';
 
 const defaultRuns = 5;
 const changesAtATime = 2_000;
-const waveTasks = 1_000;
-const growthRuns = 3;
+/** What the numbers of nodes and tasks are divided by. */
+const divisor = sized(1, 10);
+const waveTasks = 1_000 / divisor;
+const growthRuns = sized(3, 1);
 /** Results of SwarmKit's scheduler with its store, on two shared processors and without Raft. */
 const peer = { services: 16_200, single: 3_040, manyNodesS: 64 } as const;
 
@@ -40,16 +42,16 @@ interface Shape {
 }
 
 const shapes = {
-  services: { nodes: 1_000, tasks: 10_000, tasksOfService: 100 },
-  single: { nodes: 1_000, tasks: 10_000, tasksOfService: 1 },
-  manyNodes: { nodes: 100_000, tasks: 1_000, tasksOfService: 100 },
-  atOnce: { nodes: 1_000, tasks: 100_000, tasksOfService: 100 },
+  services: { nodes: 1_000 / divisor, tasks: 10_000 / divisor, tasksOfService: 100 },
+  single: { nodes: 1_000 / divisor, tasks: 10_000 / divisor, tasksOfService: 1 },
+  manyNodes: { nodes: 100_000 / divisor, tasks: 1_000 / divisor, tasksOfService: 100 },
+  atOnce: { nodes: 1_000 / divisor, tasks: 100_000 / divisor, tasksOfService: 100 },
 } satisfies Record<string, Shape>;
 
 async function measure({ runs, progress }: BenchOptions): Promise<Metric[]> {
   const times: Record<string, number[]> = {};
   const processor: Record<string, number[]> = {};
-  await schedule({ ...shapes.services, tasks: 5_000 });
+  await schedule({ ...shapes.services, tasks: 5_000 / divisor });
   for (const [name, shape] of Object.entries(shapes)) {
     const samples: ScheduleTime[] = [];
     for (let run = 0; run < (runs ?? defaultRuns); run += 1) samples.push(await schedule(shape));

@@ -1,10 +1,10 @@
 /** Seconds from the creation of a service until all of its replicas run: ours, and Docker Swarm on the same engine. */
 import { labMissing, waitFor } from '../lab/lab.ts';
-import type { Bench, BenchOptions } from './bench-options.ts';
+import { type Bench, type BenchOptions, sized } from './bench-options.ts';
 import { labUp, MeasuredCluster, type Side } from './measured-cluster.ts';
 import type { Metric } from './report.ts';
 
-const replicas = 30;
+const replicas = sized(30, 2);
 const defaultRuns = 3;
 const boundMs = 120_000;
 /** More frequent requests would take processor time from the engine. */

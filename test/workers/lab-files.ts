@@ -17,6 +17,7 @@ export interface LabFile {
 /** By their path from `test`, without `.test.ts`. Files that are not named take `otherLabSeconds`. */
 export const labFiles: Readonly<Record<string, LabFile>> = {
   'conformance/clients/clients': { seconds: 100, feature: 'Docker’s API, by three clients' },
+  'lab/benches/tiny-benches': { seconds: 200 },
   'lab/dashboard/dashboard': { seconds: 90, feature: 'the dashboard' },
   'lab/docker/docker-cli': { seconds: 40, feature: 'the stock docker command' },
   'lab/docker/docker-flags': { seconds: 78 },

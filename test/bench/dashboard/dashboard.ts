@@ -5,10 +5,10 @@
 import type { Page } from 'playwright-core';
 import { browserMissing, launchBrowser, newPage, show, startDashboard } from '../../cli/dashboard/browser.ts';
 import { largeCluster, setTaskStatus } from '../../cli/dashboard/large-cluster.ts';
-import type { Bench, BenchOptions } from '../bench-options.ts';
+import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import type { Metric } from '../report.ts';
 
-const nodeCount = 1_000;
+const nodeCount = sized(1_000, 30);
 const changesPerRun = 10;
 
 export const dashboard: Bench = {

@@ -3,18 +3,18 @@
  * once. The agents have simulated engines, use gRPC and TLS, and start all at once.
  */
 import { waitFor } from '../../lab/lab.ts';
-import type { Bench, BenchOptions } from '../bench-options.ts';
+import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import { type Metric, repeated } from '../report.ts';
 import { cpuLimitMissing } from './cpu-limit.ts';
 import { type ClusterState, OverloadCluster } from './overload-cluster.ts';
 
-const agents = Number(process.env.SHOAL_BENCH_AGENTS ?? 1_000);
+const agents = Number(process.env.SHOAL_BENCH_AGENTS ?? sized(1_000, 8));
 const replicas = agents * 10;
 const agentProcesses = 4;
-const share = 0.15;
+const share = sized(0.15, 0.8);
 const mostCreated = 1.1;
 const boundMs = 600_000;
-const checkEveryMs = 2_000;
+const checkEveryMs = sized(2_000, 200);
 
 export const overload: Bench = {
   name: 'overload',

@@ -8,20 +8,20 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:f
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { waitFor } from '../../lab/lab.ts';
-import type { Bench, BenchOptions } from '../bench-options.ts';
+import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import type { Limit, Metric } from '../report.ts';
 import { PutClient, putRequest } from './put-protocol.ts';
 import { etcdGroup, type Group, hasEtcd, type MemberHandle, ourGroup } from './raft-group.ts';
 
-const entriesAway = Number(process.env.SHOAL_BENCH_AWAY ?? 100_000);
-const soakPuts = Number(process.env.SHOAL_BENCH_PUTS ?? 1_000_000);
+const entriesAway = Number(process.env.SHOAL_BENCH_AWAY ?? sized(100_000, 500));
+const soakPuts = Number(process.env.SHOAL_BENCH_PUTS ?? sized(1_000_000, 2_000));
 const valueBytes = 256;
 const keyCount = 1_000;
 const clients = 128;
-const quietMs = 5_000;
+const quietMs = sized(5_000, 200);
 const catchUpBoundMs = 300_000;
 const putBoundMs = 60_000;
-const sampleEveryPuts = 20_000;
+const sampleEveryPuts = sized(20_000, 500);
 const megabyte = 2 ** 20;
 const etcdFlags = ['--auto-compaction-mode', 'revision', '--auto-compaction-retention', '1000'];
 

@@ -6,22 +6,22 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { makeRoot } from '../../proto/certificates.ts';
-import type { Bench, BenchOptions } from '../bench-options.ts';
+import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import type { Limit, Metric } from '../report.ts';
 import type { LoopMeasurement } from '../stalls.ts';
 import { PutClient, putRequest } from './put-protocol.ts';
 import { clusterId } from './raft-member.ts';
 import { StoreMemberProcess } from './store-member.ts';
 
-const objects = Number(process.env.SHOAL_BENCH_OBJECTS ?? 1_000_000);
+const objects = Number(process.env.SHOAL_BENCH_OBJECTS ?? sized(1_000_000, 2_000));
 /**
  * The number of log entries after the snapshot when the member starts: by default, a snapshot is made after this
  * number.
  */
-const entriesInLog = 10_000;
+const entriesInLog = sized(10_000, 200);
 const clients = 64;
-const snapshotsUnderLoad = 3;
-const quietMs = 5_000;
+const snapshotsUnderLoad = sized(3, 1);
+const quietMs = sized(5_000, 200);
 const megabyte = 2 ** 20;
 const noStall: Limit = { kind: 'worst', atMost: 50 };
 

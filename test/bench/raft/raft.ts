@@ -8,7 +8,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Bench, BenchOptions } from '../bench-options.ts';
+import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import type { Limit, Metric } from '../report.ts';
 import { PutClient, putRequest } from './put-protocol.ts';
 import { etcdGroup, type Group, hasEtcd, ourGroup } from './raft-group.ts';
@@ -16,10 +16,10 @@ import { etcdGroup, type Group, hasEtcd, ourGroup } from './raft-group.ts';
 const valueBytes = 256;
 const keyCount = 1_000;
 /** The number of turns of each group in a phase, and their length. */
-const turns = 4;
-const turnMs = 1_000;
+const turns = sized(4, 1);
+const turnMs = sized(1_000, 500);
 /** Node compiles code after it has run for a while. Both groups are measured after that. */
-const warmUpMs = 8_000;
+const warmUpMs = sized(8_000, 400);
 const defaultRuns = 3;
 const failoverBoundMs = 30_000;
 const attemptEveryMs = 20;

@@ -11,12 +11,12 @@ import { restoreInSlices } from '../../../manager/raft/snapshot/snapshot.ts';
 import { pageObjects } from '../../../manager/store/object-table.ts';
 import { SnapshotChunks } from '../../../manager/store/snapshot-format.ts';
 import { Store } from '../../../manager/store/store.ts';
-import type { Bench, BenchOptions } from '../bench-options.ts';
+import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import type { Metric } from '../report.ts';
 import { type LoopMeasurement, StallMonitor } from '../stalls.ts';
 import { configOf, taskOf } from './many-objects.ts';
 
-const objects = Number(process.env.SHOAL_BENCH_OBJECTS ?? 1_000_000);
+const objects = Number(process.env.SHOAL_BENCH_OBJECTS ?? sized(1_000_000, 2_000));
 const defaultRuns = 1;
 
 export const recovery: Bench = {

@@ -10,14 +10,14 @@ import type { ServiceStatus } from '../../../manager/api/http/object-responses.t
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { waitFor } from '../../lab/lab.ts';
-import type { Bench, BenchOptions } from '../bench-options.ts';
+import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import { ask, endProcess } from '../child-process.ts';
 import { forkAgents } from '../overload/overload-cluster.ts';
 import type { AgentsOrder } from '../overload/simulated-agents.ts';
 import { type Metric, ownMetric, percentileOf, repeated } from '../report.ts';
 import { type MeasuredDaemon, percentOfCore, withDaemons } from './measured-daemon.ts';
 
-const defaultSizes = [100, 1_000, 3_000, 10_000];
+const defaultSizes = sized([100, 1_000, 3_000, 10_000], [10]);
 const tasksPerNode = 10;
 const maxAgentsPerProcess = 1_000;
 const joinsAtOnce = 40;
@@ -25,9 +25,9 @@ const servicesAtOnce = 50;
 const listings = 21;
 const lostShare = 0.1;
 /** V8 collects the garbage of a busy time during the first seconds at rest. */
-const settleMs = 25_000;
+const settleMs = sized(25_000, 0);
 /** Agents report the usage of their tasks once in this time. */
-const restMs = 60_000;
+const restMs = sized(60_000, 500);
 const boundMs = 600_000;
 
 /** Limits by the number of nodes and the metric's name. SwarmKit needs 7 to 17 s for 1,000 nodes to join. */

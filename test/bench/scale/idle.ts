@@ -1,14 +1,14 @@
 /** What the daemons of a small cluster without tasks use of processor and memory. */
 import { realClock } from '../../../cli/runtime.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
-import type { Bench, BenchOptions } from '../bench-options.ts';
+import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import { type Metric, ownMetric, repeated } from '../report.ts';
 import { type MeasuredDaemon, percentOfCore, withDaemons } from './measured-daemon.ts';
 
-const counts = { managers: 3, workers: 5 };
+const counts = sized({ managers: 3, workers: 5 }, { managers: 2, workers: 1 });
 /** V8 returns the memory that the start needed only after some time at rest. */
-const settleMs = 30_000;
-const measureMs = 30_000;
+const settleMs = sized(30_000, 0);
+const measureMs = sized(30_000, 500);
 
 export const idle: Bench = {
   name: 'idle',

@@ -151,7 +151,7 @@ describe('lab: visibility of networks', () => {
     });
     await second.whileRepeating(flushed, async () => {
       const lacks = (lines: readonly string[]) =>
-        lines.length === 3 && lines.every((line) => line.startsWith('nft add rule inet shoal shoal_pre '));
+        lines.length === 5 && lines.every((line) => line.startsWith('nft add rule inet shoal shoal_pre '));
       await waitFor('what it lacks', boundMs, async () => lacks((await diff('h2')).split('\n')));
       // A change that is still on its way to the node does not count as missing, and arrives soon.
       await waitFor('the other node to lack nothing', boundMs, async () => {

@@ -3,6 +3,7 @@
  * through a virtual address and a published port, compared with a direct connection (the limit is nine tenths of it)
  * and with docker-proxy. Also measures how long it takes to program 1,000 services of 10 endpoints each, and a change
  * of one of them. Swarm's ingress needs IPVS; without that in the kernel the bench says that it is not measured.
+ * DNS look-ups are measured in a lab with real engines (dns-lookups.ts).
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -10,39 +11,43 @@ import { existsSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { DataPlane } from '../../agent/network/data-plane.ts';
-import { Kernel } from '../../agent/network/kernel/kernel.ts';
-import { difference } from '../../agent/network/trace/diagnostics.ts';
-import { realClock } from '../../cli/runtime.ts';
-import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
-import { silentLog } from '../../proto/runtime/runtime.ts';
-import { NetworkNamespace } from '../agent/network/network-namespace.ts';
-import { waitFor } from '../lab/lab.ts';
-import type { Bench, BenchOptions } from './bench-options.ts';
-import type { Metric } from './report.ts';
+import { DataPlane } from '../../../agent/network/data-plane.ts';
+import { bridgeName } from '../../../agent/network/desired-state.ts';
+import { Kernel } from '../../../agent/network/kernel/kernel.ts';
+import { difference } from '../../../agent/network/trace/diagnostics.ts';
+import { realClock } from '../../../cli/runtime.ts';
+import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
+import { silentLog } from '../../../proto/runtime/runtime.ts';
+import { NetworkNamespace } from '../../agent/network/network-namespace.ts';
+import { labMissing, waitFor } from '../../lab/lab.ts';
+import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
+import type { Metric } from '../report.ts';
+import { dnsLookups } from './dns-lookups.ts';
 import { type StreamResult, streamProgram } from './stream.ts';
 
 const defaultRuns = 11;
-const askMs = 700;
+const askMs = sized(700, 100);
 const boundMs = 60_000;
 const serverPort = 80;
 const publishedPort = 18_080;
 const proxyPort = 18_081;
 const proxies = ['/usr/bin/docker-proxy', '/usr/sbin/docker-proxy', '/usr/libexec/docker/docker-proxy'];
-const bridge = 'shoal4097';
+const network = { id: 'net', vxlanId: 1 };
+const bridge = bridgeName(network);
 
 export const dataplane: Bench = {
   name: 'dataplane',
-  description: 'throughput through virtual address and published port; 1,000 services programmed',
+  description:
+    'throughput through virtual address and published port; 1,000 services programmed; DNS look-ups',
   missing: () => {
     if (process.getuid?.() !== 0) return 'network namespaces need root';
-    return proxies.some((path) => existsSync(path)) ? undefined : 'there is no docker-proxy';
+    return proxies.some((path) => existsSync(path)) ? labMissing() : 'there is no docker-proxy';
   },
   run: async (options) => {
     if (!existsSync('/proc/net/ip_vs')) {
       options.progress('the kernel has no IPVS (or it is not loaded): Swarm’s ingress is not measured');
     }
-    return [...(await traffic(options)), ...(await programming(options))];
+    return [...(await traffic(options)), ...(await programming(options)), await dnsLookups(options)];
   },
 };
 
@@ -130,12 +135,16 @@ class Plane {
     return performance.now() - began;
   }
 
+  /**
+   * Waits until the kernel has everything. Rules are confirmed before the bridge is created, and the plan has no steps for
+   * a bridge that does not exist yet, so an empty plan alone proves nothing.
+   */
   async settled(): Promise<void> {
-    await waitFor(
-      'the plan to be done',
-      boundMs,
-      async () => difference(await this.plane.look()).length === 0,
-    );
+    await waitFor('the bridge to exist and the plan to be done', boundMs, async () => {
+      const context = await this.plane.look();
+      const hasBridges = context.desired.networks.every((one) => context.actual.bridges.has(bridgeName(one)));
+      return hasBridges && difference(context).length === 0;
+    });
   }
 
   async end(): Promise<void> {
@@ -146,9 +155,9 @@ class Plane {
 
 function networkOf(own: string, peer: string): NonNullable<EndpointsUpdate['networks']>[number] {
   return {
-    id: 'net',
+    id: network.id,
     name: 'front',
-    vxlan_id: 4097,
+    vxlan_id: network.vxlanId,
     subnets: ['10.60.0.0/16'],
     // The DNS server belongs to this process, which is not in the namespaces.
     gateways: [own === '192.0.2.1' ? '127.0.0.81/8' : '127.0.0.82/8'],
@@ -270,7 +279,7 @@ function comparisons(found: Record<'direct' | 'vip' | 'mesh' | 'proxy', StreamRe
   return metrics;
 }
 
-const many = { services: 1_000, endpoints: 10 };
+const many = sized({ services: 1_000, endpoints: 10 }, { services: 30, endpoints: 10 });
 const programmedMs = 3_000;
 const changedMs = 150;
 

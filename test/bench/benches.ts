@@ -1,0 +1,33 @@
+/** All benches. */
+import type { Bench } from './bench-options.ts';
+import { convergence } from './convergence.ts';
+import { dashboard } from './dashboard/dashboard.ts';
+import { dataplane } from './dataplane/dataplane.ts';
+import { failover } from './failover.ts';
+import { lists } from './lists.ts';
+import { overload } from './overload/overload.ts';
+import { raft } from './raft/raft.ts';
+import { raftGrowth } from './raft/raft-growth.ts';
+import { raftScale } from './raft/raft-scale.ts';
+import { recovery } from './raft/recovery.ts';
+import { agents } from './scale/agents.ts';
+import { idle } from './scale/idle.ts';
+import { scheduler } from './scheduler.ts';
+import { startup } from './startup.ts';
+
+export const benches: readonly Bench[] = [
+  startup,
+  failover,
+  raft,
+  raftGrowth,
+  raftScale,
+  lists,
+  dashboard,
+  scheduler,
+  recovery,
+  dataplane,
+  convergence,
+  overload,
+  agents,
+  idle,
+];
