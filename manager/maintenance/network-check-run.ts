@@ -6,8 +6,8 @@ import type { HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts'
 import type { HostResponse__Output as HostResponse } from '../../proto/generated/shoal/v1/HostResponse.ts';
 import type { NetworkProbeResult } from '../../proto/generated/shoal/v1/NetworkProbeResult.ts';
 import type { FailedProbe, HostCheck, HostFirewall } from '../../proto/objects/host-checks.ts';
-import type { NodeId } from '../../proto/objects/ids.ts';
-import type { ClusterNode } from '../../proto/objects/objects.ts';
+import type { NodeId, TaskId } from '../../proto/objects/ids.ts';
+import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 import { dataPlaneOf } from '../model/networks/data-plane.ts';
@@ -18,6 +18,7 @@ import {
   networksWithoutNat,
   type PlannedProbe,
   planProbes,
+  presenceRequestOf,
   requestOf,
 } from './network-probe-plan.ts';
 
@@ -45,6 +46,9 @@ export class NetworkCheckRun {
   readonly #probeErrors = new Map<NodeId, string>();
   #firewalls = new Map<NodeId, HostFirewall>();
   #plan: Plan = new Map();
+  /** Tasks whose process has ended. A busy node may take many seconds to report that to the store. */
+  readonly #gone = new Set<TaskId>();
+  readonly #isAlive = (task: Task): boolean => !this.#gone.has(task.ID) && isServing(this.#store, task);
 
   constructor(store: View, clock: Clock, ask: AskHost, onEach: OnEachNode) {
     this.#store = store;
@@ -64,7 +68,9 @@ export class NetworkCheckRun {
     const first = await this.#round(this.#plan, firstTimeoutMs);
     const isDoubtful = (probe: PlannedProbe) => {
       const result = first.get(probe);
-      return result !== undefined && (Boolean(result.error) || failuresOf(store, probe, result).length > 0);
+      return (
+        result !== undefined && (Boolean(result.error) || failuresOf(probe, result, this.#isAlive).length > 0)
+      );
     };
     const again = new Map([...this.#plan].map(([id, probes]) => [id, probes.filter(isDoubtful)]));
     if ([...again.values()].every((probes) => probes.length === 0)) {
@@ -74,11 +80,12 @@ export class NetworkCheckRun {
     await delay(this.#clock, pauseMs);
     const second = await this.#round(again, secondTimeoutMs);
     this.#firewalls = withMatchesSince(before, await this.#readFirewalls());
+    await this.#findGoneTasks(second);
     return [...second].flatMap(([probe, result]) => {
       const { task } = probe.source;
-      if (result.error && isServing(store, task)) this.#probeErrors.set(task.NodeID as NodeId, result.error);
-      const earlier = failuresOf(store, probe, first.get(probe) ?? {});
-      return failuresOf(store, probe, result).filter(({ Kind, To }) =>
+      if (result.error && this.#isAlive(task)) this.#probeErrors.set(task.NodeID as NodeId, result.error);
+      const earlier = failuresOf(probe, first.get(probe) ?? {}, this.#isAlive);
+      return failuresOf(probe, result, this.#isAlive).filter(({ Kind, To }) =>
         earlier.some((one) => one.Kind === Kind && one.To === To),
       );
     });
@@ -88,7 +95,7 @@ export class NetworkCheckRun {
   resultOf(id: NodeId): Pick<HostCheck, 'Firewall' | 'NetworksWithoutNat' | 'ProbeError'> {
     const Firewall = this.#firewalls.get(id);
     const masqueraded = Firewall?.MasqueradedSubnets;
-    const probes = (this.#plan.get(id) ?? []).filter(({ source }) => isServing(this.#store, source.task));
+    const probes = (this.#plan.get(id) ?? []).filter(({ source }) => this.#isAlive(source.task));
     return {
       Firewall,
       NetworksWithoutNat: masqueraded && networksWithoutNat(probes, masqueraded),
@@ -105,6 +112,28 @@ export class NetworkCheckRun {
     return firewalls;
   }
 
+  /** Asks the nodes whether the tasks at both ends of failed probes are still there. */
+  async #findGoneTasks(results: Results): Promise<void> {
+    const ends = [...results].flatMap(([probe, result]) => {
+      const failures = failuresOf(probe, result, this.#isAlive);
+      const missed = probe.peers.filter(({ task }) => failures.some(({ To }) => To === task.NodeID));
+      return failures.length === 0 ? [] : [probe.source, ...missed];
+    });
+    const members = [...new Map(ends.map((member) => [member.task.ID, member])).values()];
+    await this.#onEach([...this.#plan.keys()], async (id) => {
+      const own = members.filter(({ task }) => task.NodeID === id);
+      for (let at = 0; at < own.length; at += probesAtATime) {
+        const batch = own.slice(at, at + probesAtATime);
+        const { network_probes = [] } = await this.#ask(id, {
+          probe_networks: { probes: batch.map(presenceRequestOf) },
+        });
+        for (const [index, { task }] of batch.entries()) {
+          if (network_probes[index]?.task_gone) this.#gone.add(task.ID);
+        }
+      }
+    });
+  }
+
   async #round(plan: Plan, timeoutMs: number): Promise<Results> {
     const results: Results = new Map();
     await this.#onEach([...plan.keys()], async (id) => {
@@ -118,7 +147,10 @@ export class NetworkCheckRun {
         const batch = probes.slice(at, at + probesAtATime);
         const request = { probe_networks: { probes: batch.map((probe) => requestOf(probe, timeoutMs)) } };
         const { network_probes = [] } = await this.#ask(id, request);
-        for (const [index, result] of network_probes.entries()) results.set(batch[index]!, result);
+        for (const [index, result] of network_probes.entries()) {
+          results.set(batch[index]!, result);
+          if (result.task_gone) this.#gone.add(batch[index]!.source.task.ID);
+        }
       }
     });
     return results;

@@ -101,10 +101,19 @@ export function requestOf(
   };
 }
 
-/** What has failed. Tasks that have stopped since the plan was made prove nothing, so `view` must be the present state. */
-export function failuresOf(view: View, probe: PlannedProbe, result: NetworkProbeResult): FailedProbe[] {
+/** A probe that sends nothing, and only finds out whether the task's process still has its address. */
+export function presenceRequestOf({ task, address }: Member): NetworkProbe {
+  return { pid: task.Status.ContainerStatus?.PID ?? 0, own_address: address };
+}
+
+/** What has failed. Tasks that have stopped since the plan was made prove nothing. */
+export function failuresOf(
+  probe: PlannedProbe,
+  result: NetworkProbeResult,
+  isAlive: (task: Task) => boolean,
+): FailedProbe[] {
   const { network, source, virtualAddress, peers } = probe;
-  if (result.error || !isServing(view, source.task)) return [];
+  if (result.error || !isAlive(source.task)) return [];
   const From = source.task.NodeID as NodeId;
   const failure = (Kind: FailedProbe['Kind'], Address: string, To = From): FailedProbe => ({
     ...{ Kind, From, To, Address, Network: network.Spec.Name },
@@ -114,7 +123,7 @@ export function failuresOf(view: View, probe: PlannedProbe, result: NetworkProbe
   const reached = new Set(peers.filter((_, at) => hasArrived(at)).map(({ task }) => task.NodeID));
   const missed = new Map(
     peers
-      .filter(({ task }) => !reached.has(task.NodeID) && isServing(view, task))
+      .filter(({ task }) => !reached.has(task.NodeID) && isAlive(task))
       .map(({ task, address }) => [task.NodeID as NodeId, address]),
   );
   // The virtual address leads to other nodes too, so it is a fault of its own only when these are reached.

@@ -92,7 +92,8 @@ async function probe(order: ProbeOrder): Promise<NetworkProbeResult> {
   const { ownAddress } = order;
   const own = Object.values(networkInterfaces()).flatMap((list = []) => list.map(({ address }) => address));
   if (ownAddress !== undefined && !own.includes(ownAddress)) {
-    return { error: `the network namespace of the task’s process does not have the address ${ownAddress}` };
+    const error = `the network namespace of the task’s process does not have the address ${ownAddress}`;
+    return { error, task_gone: true };
   }
   const [lookup, connections] = await Promise.all([lookUp(order), connectToAll(order)]);
   return { ...lookup, connections };

@@ -4,7 +4,7 @@
  * ours (probe-program.ts) enters its network namespace and nothing else of it.
  */
 import { constants } from 'node:fs';
-import { open } from 'node:fs/promises';
+import { open, readlink } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import type { NetworkProbe } from '../../../proto/generated/shoal/v1/NetworkProbe.ts';
@@ -31,8 +31,15 @@ export async function runProbe(kernel: Kernel, probe: NetworkProbe): Promise<Net
     const output = await kernel.run('nsenter', [namespace, process.execPath, program, JSON.stringify(order)]);
     return JSON.parse(output) as NetworkProbeResult;
   } catch (error) {
-    return { error: messageOf(error) };
+    const isGone = pid !== 0 && (await readlink(`/proc/${pid}/ns/net`).then(() => false, isMissing));
+    return isGone
+      ? { error: 'the task’s process does not exist', task_gone: true }
+      : { error: messageOf(error) };
   }
+}
+
+function isMissing({ code }: NodeJS.ErrnoException): boolean {
+  return code === 'ENOENT' || code === 'ESRCH';
 }
 
 /** The first server in the container's /etc/resolv.conf, which is the one that its programs ask. */

@@ -38,10 +38,13 @@ describe('the check of networks from tasks', () => {
   async function failuresWhen(
     bed: TestBed,
     answer: (round: number) => NetworkProbeResult,
+    gonePid = 0,
   ): Promise<string[]> {
     let round = 0;
-    const resultOf = ({ pid }: NetworkProbe) =>
-      pid === 1 ? answer(++round) : { lookup: 'answered', connections: ['refused'] };
+    const resultOf = ({ pid, targets }: NetworkProbe) => {
+      if (targets === undefined) return { task_gone: pid === gonePid };
+      return pid === 1 ? answer(++round) : { lookup: 'answered', connections: ['refused'] };
+    };
     const run = new NetworkCheckRun(
       bed.store,
       bed.clock,
@@ -68,6 +71,11 @@ describe('the check of networks from tasks', () => {
       return { ...silent, lookup: 'answered' };
     });
     assert.deepEqual(failures, []);
+  });
+
+  it('does not report a task that has ended before the store knows it', async () => {
+    assert.deepEqual(await failuresWhen(clusterOf(2), () => silent, 2), ['dns n1 n1']);
+    assert.deepEqual(await failuresWhen(clusterOf(2), () => silent, 1), []);
   });
 
   it('connects to each node of a large cluster from 8 others', () => {
