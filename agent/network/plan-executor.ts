@@ -109,7 +109,7 @@ async function executeOperation(
     case 'ip':
       return kernel.ip(operation.commands);
     case 'bridge':
-      return kernel.bridge(operation.commands);
+      return executeBridgeCommands(kernel, operation.commands);
     case 'tunnel':
       return keyring?.apply(operation);
     case 'tunnel-removal':
@@ -123,5 +123,20 @@ async function executeOperation(
     }
     default:
       return assertNever(operation);
+  }
+}
+
+/** A container may end between the listing of its interface and the command for it, which is no problem of the node. */
+async function executeBridgeCommands(kernel: Kernel, commands: readonly string[]): Promise<void> {
+  const portOf = (command: string) => /^link set dev (\S+) hairpin on$/.exec(command)?.[1];
+  const hairpins = commands.filter((command) => portOf(command) !== undefined);
+  try {
+    await kernel.bridge(hairpins);
+  } catch (error) {
+    const listed = JSON.parse((await kernel.run('bridge', ['-j', '-d', 'link'])) || '[]') as ListedPort[];
+    const ports = new Set(hairpins.map(portOf));
+    if (listed.some(({ ifname, hairpin }) => ports.has(ifname) && hairpin !== true)) throw error;
+  } finally {
+    await kernel.bridge(commands.filter((command) => portOf(command) === undefined));
   }
 }
