@@ -61,10 +61,11 @@ export type Attachment =
     }
   | { readonly kind: 'mode'; readonly mode: string };
 
-/** A file of the host that appears in the container, read-only. */
+/** A file of the host that appears in the container, by default read-only. */
 export interface FileMount {
   readonly source: string;
   readonly target: string;
+  readonly isWritable?: boolean;
 }
 
 type ContainerWire = NonNullable<NonNullable<WireTask['spec']>['container']>;
@@ -181,13 +182,13 @@ function hostConfig(
     PortBindings: portBindings(task, node),
     Mounts: [
       ...(spec.mounts ?? []).map((mount) => mountOf(mount, filled)),
-      ...files.map(({ source, target }) => ({
+      ...files.map(({ source, target, isWritable }) => ({
         Type: 'bind',
         Source: source,
         Target: target,
-        ReadOnly: true,
+        ReadOnly: !isWritable,
         // A recursively read-only mount, the default since Engine 25, would keep the noexec that /run has on Debian.
-        BindOptions: { ReadOnlyNonRecursive: true },
+        BindOptions: { ReadOnlyNonRecursive: !isWritable },
       })),
     ],
     ReadonlyRootfs: spec.read_only === true,

@@ -95,6 +95,8 @@ export interface EngineDescription {
   readonly disk?: DiskUse | undefined;
   /** Whether it writes its own rules with nftables (`--firewall-backend=nftables`) instead of iptables. */
   readonly usesNftables?: boolean;
+  /** Whether it confines containers with SELinux. */
+  readonly usesSelinux?: boolean;
   /** With `userns-remap`: the ids that root of a container has on the host. */
   readonly remappedRoot?: FileOwner | undefined;
 }

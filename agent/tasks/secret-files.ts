@@ -43,6 +43,9 @@ export interface PlannedFile {
   readonly gid: number;
   /** Permission bits. */
   readonly mode: number;
+  readonly isWritable?: boolean;
+  /** The engine has a file of its own for the target. The container keeps that where SELinux would deny it ours. */
+  readonly replacesEngineFile?: boolean;
 }
 
 export interface TaskFiles {
@@ -200,17 +203,19 @@ export class TmpfsTaskFiles implements TaskFiles {
     });
     await this.#ready;
     // The engine is asked each time, because it may have been restarted with other settings.
-    const root = (await this.#engine?.describe())?.remappedRoot ?? { uid: 0, gid: 0 };
+    const engine = await this.#engine?.describe();
+    const root = engine?.remappedRoot ?? { uid: 0, gid: 0 };
     const folder = join(this.#folder, taskId);
     await rm(folder, { recursive: true, force: true });
     await mkdir(folder, { mode: 0o700 });
     const mounts: FileMount[] = [];
     for (const [index, file] of files.entries()) {
+      if (file.replacesEngineFile && engine?.usesSelinux) continue;
       const source = join(folder, String(index));
       await writeFile(source, file.data, { mode: 0o600 });
       if (process.getuid?.() === 0) await chown(source, root.uid + file.uid, root.gid + file.gid);
       await chmod(source, file.mode);
-      mounts.push({ source, target: file.target });
+      mounts.push({ source, target: file.target, ...(file.isWritable ? { isWritable: true } : {}) });
     }
     return mounts;
   }

@@ -7,23 +7,20 @@ import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import { parseRotation, rotateLabel } from '../../proto/options/rotation.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
-import type { DockerSocket } from '../docker-socket/docker-socket.ts';
-import {
-  containerOf,
-  containerRequest,
-  type NodeForTasks,
-  stopGraceMs,
-  taskIdLabel,
-} from '../engine/container-spec.ts';
+import { containerOf, stopGraceMs, taskIdLabel } from '../engine/container-spec.ts';
 import { createdContainer } from '../engine/created-container.ts';
-import type { ContainerAction, ContainerRequest, ContainerState, Engine } from '../engine/engine.ts';
+import type { ContainerAction, ContainerState } from '../engine/engine.ts';
 import { type AgentStatus, desiredOf, type WireTask } from '../message-conversion.ts';
 import { isMissingNetwork } from '../network/bridge/bridge-plan.ts';
-import type { TaskNetworks } from '../network/bridge/task-networks.ts';
+import {
+  type PreparationOptions,
+  type PreparedContainer,
+  prepareContainer,
+} from './container-preparation.ts';
 import { HealthMonitor } from './health-monitor.ts';
 import { type Action, type ContainerView, type DesiredTask, nextAction } from './next-action.ts';
 import { ProgressReporter } from './progress-reporter.ts';
-import { filesNamedBy, networkFiles, planFiles, type TaskFiles, type TaskSecrets } from './secret-files.ts';
+import { filesNamedBy, planFiles } from './secret-files.ts';
 import type { Semaphore } from './semaphore.ts';
 import { isWaiting, networkPrefix, unavailablePrefix } from './waiting-reasons.ts';
 
@@ -36,16 +33,9 @@ const lastRetryMs = 5_000;
 const maxRestoredStarts = 4;
 
 /** Options that all tasks of a node share. */
-export interface TaskControllerOptions {
-  readonly engine: Engine;
+export interface TaskControllerOptions extends PreparationOptions {
   readonly clock: Clock;
   readonly log: Log;
-  readonly node: () => NodeForTasks;
-  readonly networks: TaskNetworks;
-  readonly files: TaskFiles;
-  readonly payloads: TaskSecrets;
-  /** Absent where tasks get the engine's own socket. */
-  readonly dockerSocket?: DockerSocket | undefined;
   /** Limits how many containers are created and started at once. */
   readonly semaphore: Semaphore;
 }
@@ -273,9 +263,9 @@ export class TaskController {
     const abort = new AbortController();
     this.#preparing = abort;
     try {
-      const request = await this.#request(abort.signal);
+      const prepared = await prepareContainer(() => this.#task, this.#options, this.#progress, abort.signal);
       if (abort.signal.aborted) return;
-      const made = this.#options.semaphore.run(() => this.#create(request, abort.signal));
+      const made = this.#options.semaphore.run(() => this.#create(prepared, abort.signal));
       await this.#progress.during('waiting for the engine to create its container', made);
     } catch (error) {
       if (isShoalError(error, 'unavailable')) throw error;
@@ -284,28 +274,6 @@ export class TaskController {
     } finally {
       this.#preparing = undefined;
     }
-  }
-
-  /** Prepares the container's networks, files and image in parallel. */
-  async #request(signal: AbortSignal): Promise<ContainerRequest> {
-    const { engine, networks, files, payloads, dockerSocket } = this.#options;
-    const node = this.#options.node();
-    const { image = '', pull_options: pull } = containerOf(this.#task);
-    const registryAuth = pull?.registry_auth || undefined;
-    const planned = planFiles(this.#task, node, payloads);
-    const attached = this.#progress.during('joining its networks', networks.attach(this.#task));
-    const write = (more: typeof planned) =>
-      this.#progress.during('writing its secrets and configs', files.write(this.id, [...planned, ...more]));
-    const work = [
-      attached,
-      attached.then(networkFiles).then(write),
-      this.#progress.during(`pulling image ${image}`, engine.pull(image, registryAuth, signal)),
-      dockerSocket?.attach(this.#task),
-    ] as const;
-    // All parts must have ended: a file or network created after the task was given up would stay.
-    await Promise.allSettled(work);
-    const [attachment, mounts, , task] = await Promise.all(work);
-    return containerRequest(task ?? this.#task, node, attachment, mounts);
   }
 
   /** Reports progress in the status's message until the task is running. */
@@ -325,12 +293,13 @@ export class TaskController {
     this.#health.watch(view, containerOf(this.#task).healthcheck);
   }
 
-  async #create(request: ContainerRequest, signal: AbortSignal): Promise<void> {
+  async #create({ request, onCreated }: PreparedContainer, signal: AbortSignal): Promise<void> {
     const { engine, networks } = this.#options;
     for (let attempt = 1; !signal.aborted; attempt += 1) {
       try {
         const { id } = await engine.create(request);
         this.#setView(createdContainer(id, request));
+        await onCreated(id);
         this.#advance('ready', 'prepared', '');
         return;
       } catch (error) {

@@ -112,6 +112,7 @@ export class DockerEngine implements Engine {
       disk: await diskUseOf(info.DockerRootDir),
       // With firewalld it is "nftables+firewalld".
       usesNftables: info.FirewallBackend?.Driver?.startsWith('nftables') === true,
+      usesSelinux: info.SecurityOptions?.includes('name=selinux') === true,
       remappedRoot: remappedRootOf(info.SecurityOptions ?? [], info.DockerRootDir ?? ''),
     };
   }

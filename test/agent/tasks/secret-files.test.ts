@@ -3,6 +3,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } 
 import { statfs } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type { EngineDescription } from '../../../agent/engine/engine.ts';
 import { planFiles, type TaskSecrets, TmpfsTaskFiles } from '../../../agent/tasks/secret-files.ts';
 import { FileTaskStore } from '../../../agent/tasks/task-store.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
@@ -148,6 +149,23 @@ describe('rotation of secrets and configs', () => {
     node.managers.assign(rotated('signal:SIGHUP', 's2'), secret('s2', 'new'));
     await node.until(() => node.engine.signals.length === 1);
     assert.equal(Buffer.from(node.files.files.get('t1')![0]!.data).toString(), 'new');
+  });
+
+  it('leaves the engine’s own files to an engine with SELinux, which would deny a container ours', async function () {
+    if (process.getuid?.() !== 0) return this.skip();
+    const folder = mkdtempSync('/dev/shm/shoal-selinux-');
+    const hosts = { target: '/etc/hosts', data: Buffer.from(''), uid: 0, gid: 0, mode: 0o644 };
+    for (const usesSelinux of [false, true]) {
+      const files = new TmpfsTaskFiles(folder, {
+        describe: async () => ({ usesSelinux }) as EngineDescription,
+      });
+      const mounts = await files.write('t1', [{ ...hosts, isWritable: true, replacesEngineFile: true }]);
+      assert.deepEqual(
+        mounts.map(({ isWritable }) => isWritable),
+        usesSelinux ? [] : [true],
+      );
+    }
+    rmSync(folder, { recursive: true });
   });
 
   it('does not replace the file that the container has mounted', async function () {

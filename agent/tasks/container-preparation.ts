@@ -1,0 +1,74 @@
+/**
+ * Prepares what a task's container needs, in parallel. In: the task. Out: its networks, files and image, and the
+ * engine's request for the container.
+ */
+import type { DockerSocket } from '../docker-socket/docker-socket.ts';
+import {
+  type Attachment,
+  containerOf,
+  containerRequest,
+  type NodeForTasks,
+} from '../engine/container-spec.ts';
+import type { ContainerRequest, Engine } from '../engine/engine.ts';
+import type { WireTask } from '../message-conversion.ts';
+import type { TaskNetworks } from '../network/bridge/task-networks.ts';
+import { hostsFile } from './hosts-file.ts';
+import type { ProgressReporter } from './progress-reporter.ts';
+import { networkFiles, planFiles, type TaskFiles, type TaskSecrets } from './secret-files.ts';
+
+const shortIdLength = 12;
+
+export interface PreparationOptions {
+  readonly engine: Engine;
+  readonly node: () => NodeForTasks;
+  readonly networks: TaskNetworks;
+  readonly files: TaskFiles;
+  readonly payloads: TaskSecrets;
+  /** Absent where tasks get the engine's own socket. */
+  readonly dockerSocket?: DockerSocket | undefined;
+}
+
+export interface PreparedContainer {
+  readonly request: ContainerRequest;
+  /** To be called before the container starts: completes its hosts file, because the default host name is its id. */
+  onCreated(containerId: string): Promise<void>;
+}
+
+/** `currentTask` is a function, because the managers may send the task again while its image is pulled. */
+export async function prepareContainer(
+  currentTask: () => WireTask,
+  options: PreparationOptions,
+  progress: ProgressReporter,
+  signal: AbortSignal,
+): Promise<PreparedContainer> {
+  const { engine, networks, files, payloads, dockerSocket } = options;
+  const task = currentTask();
+  const taskId = task.id ?? '';
+  const node = options.node();
+  const { image = '', pull_options: pull } = containerOf(task);
+  const planned = planFiles(task, node, payloads);
+  const allFiles = (attachment: Attachment, hostname: string) => {
+    const hosts = hostsFile(task, attachment, hostname);
+    return [...planned, ...networkFiles(attachment), ...(hosts ? [hosts] : [])];
+  };
+  const attached = progress.during('joining its networks', networks.attach(task));
+  const work = [
+    attached,
+    attached.then((attachment) =>
+      progress.during('writing its secrets and configs', files.write(taskId, allFiles(attachment, ''))),
+    ),
+    progress.during(`pulling image ${image}`, engine.pull(image, pull?.registry_auth || undefined, signal)),
+    dockerSocket?.attach(task),
+  ] as const;
+  // All parts must have ended: a file or network created after the task was given up would stay.
+  await Promise.allSettled(work);
+  const [attachment, mounts, , taskWithSocket] = await Promise.all(work);
+  const request = containerRequest(taskWithSocket ?? currentTask(), node, attachment, mounts);
+  const onCreated = async (containerId: string): Promise<void> => {
+    const hostname = String(request.config.Hostname || containerId.slice(0, shortIdLength));
+    const complete = allFiles(attachment, hostname);
+    const hasHostsFile = complete.at(-1)?.replacesEngineFile && mounts.length === complete.length;
+    if (hasHostsFile) await files.rewrite(taskId, complete);
+  };
+  return { request, onCreated };
+}

@@ -1,0 +1,56 @@
+/**
+ * The /etc/hosts of a task that has a published port and a network of its own. Pure. The engine would list the task's
+ * host name with its ingress address too, often first. Programs that advertise the address of their host name would then
+ * name one that other services can't reach. Docker Swarm leaves the ingress address out, and so does this file.
+ */
+import { type Attachment, containerOf } from '../engine/container-spec.ts';
+import type { WireTask } from '../message-conversion.ts';
+import type { PlannedFile } from './secret-files.ts';
+
+const hostsPath = '/etc/hosts';
+const fixedLines = [
+  '127.0.0.1\tlocalhost',
+  '::1\tlocalhost ip6-localhost ip6-loopback',
+  'fe00::\tip6-localnet',
+  'ff00::\tip6-mcastprefix',
+  'ff02::1\tip6-allnodes',
+  'ff02::2\tip6-allrouters',
+];
+
+/** Undefined: the task gets the engine's file. */
+export function hostsFile(task: WireTask, attachment: Attachment, hostname: string): PlannedFile | undefined {
+  const { hosts = [], read_only, mounts = [], configs = [], secrets = [] } = containerOf(task);
+  const networks = task.networks ?? [];
+  const others = networks.filter(({ network }) => network?.spec?.ingress !== true);
+  const addresses = others.flatMap((one) => one.addresses ?? []).map((one) => one.replace(/\/\d+$/, ''));
+  // Networks have name servers where they reach other hosts.
+  const isOnOverlays =
+    attachment.kind === 'networks' && attachment.networks.every((one) => one.nameservers.length > 0);
+  if (!isOnOverlays || others.length === networks.length || addresses.length === 0) return undefined;
+
+  const targets = [
+    ...mounts.map(({ target }) => target),
+    ...[...configs, ...secrets].map(({ file }) => file?.name),
+  ];
+  if (targets.some((target) => `/${target}`.replace(/\/+/g, '/') === hostsPath)) return undefined;
+  const extra = hosts.map((line) => line.trim().split(/\s+/));
+  // Only the engine knows which address that stands for.
+  if (extra.some(([address]) => address === 'host-gateway')) return undefined;
+
+  const ownNames = [...new Set([hostname, hostname.split('.')[0]])].join(' ');
+  const lines = [
+    ...fixedLines,
+    ...extra.flatMap(([address, ...names]) => names.map((name) => `${address}\t${name}`)),
+    ...addresses.map((address) => `${address}\t${ownNames}`),
+  ];
+  const data = Buffer.from(`${lines.join('\n')}\n`);
+  return {
+    target: hostsPath,
+    data,
+    uid: 0,
+    gid: 0,
+    mode: 0o644,
+    isWritable: read_only !== true,
+    replacesEngineFile: true,
+  };
+}
