@@ -305,7 +305,7 @@ c_image() {
   local name=${1:?usage: lab image NAME PATH} path=${2:?usage: lab image NAME PATH} h got p pids=() w
   [[ -n $(live_hosts) ]] || die "no live host"; TMP=${TMP:-$(mktemp -d "$LAB_DATA/.tmp.XXXXXX")}; w=$TMP
   if [[ -d $path ]]; then tar --sort=name --mtime=@0 --owner=0 --group=0 --numeric-owner -C "$path" -cf "$w/rootfs.tar" .; wrap "$name" "$w/rootfs.tar" "$w/i.tar"
-  elif tar -tf "$path" | grep -qx manifest.json; then cp "$path" "$w/i.tar"
+  elif tar -tf "$path" manifest.json >/dev/null 2>&1; then cp "$path" "$w/i.tar"
   else tar -tf "$path" >/dev/null || die "not a tar: $path"; wrap "$name" "$path" "$w/i.tar"; fi
   for h in $(live_hosts); do
     ( got=$(docker -H "unix://$(sock "$h")" load -q -i "$w/i.tar") || die "load failed on $h"; got=${got#Loaded image: }; got=${got#Loaded image ID: }
