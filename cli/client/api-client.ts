@@ -2,7 +2,7 @@
  * The client's side of the HTTP API of the daemon that -H or SHOAL_HOST names. Errors of the API become ShoalErrors with
  * the daemon's message.
  */
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import {
   type ClientRequest,
   request as httpRequest,
@@ -14,6 +14,8 @@ import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
 import { type ErrorCode, ShoalError } from '../../proto/runtime/errors.ts';
+import type { Clock } from '../../proto/runtime/runtime.ts';
+import { watchForSilence } from './silent-daemon.ts';
 import { connectBySsh, parseSshHost, type SshHost } from './ssh-connection.ts';
 
 export const defaultHost = 'unix:///run/shoal/shoal.sock';
@@ -48,15 +50,25 @@ export interface Answer<T> {
   readonly headers: IncomingMessage['headers'];
 }
 
+/** How the client tells its user that it waits for a daemon that does not answer. */
+export interface WaitNotice {
+  readonly clock: Clock;
+  readonly print: (line: string) => void;
+}
+
 export class ApiClient {
   readonly #host: Host;
 
   readonly #prefix: string;
 
+  /** Undefined once the notice has been printed. */
+  #notice: WaitNotice | undefined;
+
   /** `prefix` is the API's version in every path; other daemons than ours may need another one. */
-  constructor(host: Host, prefix = apiPrefix) {
+  constructor(host: Host, prefix = apiPrefix, notice?: WaitNotice) {
     this.#host = host;
     this.#prefix = prefix;
+    this.#notice = notice;
   }
 
   async get<T>(path: string, query: Record<string, string | undefined> = {}): Promise<T> {
@@ -169,6 +181,22 @@ export class ApiClient {
       const request = this.#request(options, resolve);
       request.on('error', (error) => reject(this.#unreachable(error)));
       request.end(payload?.bytes);
+      this.#noticeSilence(request);
+    });
+  }
+
+  #noticeSilence(request: ClientRequest): void {
+    // Over ssh the time may pass at a password prompt, and a ping would log in again.
+    if (!this.#notice || this.#host.kind === 'ssh') return;
+    const startPing = () => this.#request({ path: '/_ping' }, () => {});
+    watchForSilence(request, this.#notice.clock, startPing, () => {
+      const advice = isService(this.#host)
+        ? 'It may be starting, or failing to start: see "systemctl status shoald".'
+        : 'Check that it is running and can be reached.';
+      this.#notice?.print(
+        `Waiting for the Shoal daemon at ${nameOf(this.#host)}, which does not answer. ${advice}`,
+      );
+      this.#notice = undefined;
     });
   }
 
@@ -187,22 +215,34 @@ export class ApiClient {
   }
 
   #unreachable(error: Error & { code?: string }): ShoalError {
-    const where =
-      this.#host.kind === 'unix'
-        ? this.#host.path
-        : this.#host.kind === 'ssh'
-          ? this.#host.destination
-          : `${this.#host.hostname}:${this.#host.port}`;
-    const reason =
-      error.code === 'ENOENT' || error.code === 'ECONNREFUSED'
-        ? 'nothing listens there. Is shoald running? Start it with "shoald", or name another daemon with -H or SHOAL_HOST'
-        : error.code === 'EACCES'
-          ? 'permission denied. Run as root, or as a member of the group that owns the socket'
-          : error.message;
-    return new ShoalError('unavailable', `cannot connect to the Shoal daemon at ${where}: ${reason}`, {
-      cause: error,
-    });
+    const message = `cannot connect to the Shoal daemon at ${nameOf(this.#host)}: ${reasonOf(error, this.#host)}`;
+    return new ShoalError('unavailable', message, { cause: error });
   }
+}
+
+function nameOf(host: Host): string {
+  if (host.kind === 'unix') return host.path;
+  return host.kind === 'ssh' ? host.destination : `${host.hostname}:${host.port}`;
+}
+
+/** Whether `host` is the socket of shoald.socket on a machine that runs systemd. */
+function isService(host: Host): boolean {
+  return host.kind === 'unix' && `unix://${host.path}` === defaultHost && existsSync('/run/systemd/system');
+}
+
+function reasonOf({ code, message }: Error & { code?: string }, host: Host): string {
+  if (code === 'ENOENT' || code === 'ECONNREFUSED') {
+    const advice = isService(host)
+      ? 'See "systemctl status shoald" and start it with "systemctl start shoald"'
+      : 'Start it with "shoald"';
+    return `nothing listens there. Is shoald running? ${advice}, or name another daemon with -H or SHOAL_HOST`;
+  }
+  if (code === 'EACCES')
+    return 'permission denied. Run as root, or as a member of the group that owns the socket';
+  if ((code === 'ECONNRESET' || code === 'EPIPE') && isService(host)) {
+    return `${message}. The daemon has stopped or failed to start: see "systemctl status shoald"`;
+  }
+  return message;
 }
 
 interface Payload {

@@ -43,7 +43,8 @@ export function makeProgram(): Command {
       const certPath = process.env.SHOAL_CERT_PATH ?? join(homedir(), '.shoal');
       const text = host ?? (process.env.SHOAL_HOST || defaultHost);
       const parsed = parseHost(text, certPath);
-      if (parsed) return new ApiClient(parsed);
+      const print = (line: string) => void process.stderr.write(`${line}\n`);
+      if (parsed) return new ApiClient(parsed, undefined, { clock: realClock, print });
       throw new UsageError(`"${text}" is not a host: write unix:///PATH, ssh://USER@HOST or tcp://HOST:PORT`);
     },
   };
