@@ -5,7 +5,8 @@ import type { OrderlyEnd } from '../../agent/shutdown-announcement.ts';
 
 /** Exists on hosts that run systemd. */
 const systemdFolder = '/run/systemd/system';
-const askTimeoutMs = 1_000;
+/** A host that shuts down is busy. Without an answer, managers would wait for this node's daemon to come back. */
+const askTimeoutMs = 15_000;
 
 /** Asks the host's service manager; 'daemon' unless it reports a shutdown. */
 export async function findShutdownReason(): Promise<OrderlyEnd> {
