@@ -4,6 +4,8 @@
  */
 import { parseArgs } from 'node:util';
 import { DnsProcess } from '../agent/network/dns/dns-process.ts';
+import { setProcessName } from './daemon/service/process-name.ts';
+import { moveToOwnScope } from './daemon/service/systemd.ts';
 import { realClock } from './runtime.ts';
 
 const { values } = parseArgs({ options: { socket: { type: 'string' }, version: { type: 'string' } } });
@@ -12,4 +14,6 @@ if (path === undefined || version === undefined) {
   process.stderr.write('shoal-names: shoald starts this program, with --socket PATH --version VERSION\n');
   process.exit(2);
 }
+setProcessName('shoal-names');
+void moveToOwnScope('shoal-names', "DNS server of Shoal's networks");
 await new DnsProcess({ path, version, clock: realClock, onEnd: () => process.exit(0) }).start();

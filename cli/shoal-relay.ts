@@ -4,6 +4,8 @@
  */
 import { parseArgs } from 'node:util';
 import { startRelay } from '../agent/docker-socket/relay.ts';
+import { setProcessName } from './daemon/service/process-name.ts';
+import { moveToOwnScope } from './daemon/service/systemd.ts';
 import { realClock } from './runtime.ts';
 
 const { directory } = parseArgs({ options: { directory: { type: 'string' } } }).values;
@@ -11,6 +13,8 @@ if (directory === undefined) {
   process.stderr.write('shoal-relay: shoald starts this program, with --directory PATH\n');
   process.exit(2);
 }
+setProcessName('shoal-relay');
+void moveToOwnScope('shoal-relay', "Docker socket of Shoal's tasks");
 // Only root may use the sockets until shoald has set the group of the one for tasks.
 process.umask(0o177);
 await startRelay({ directory, clock: realClock, onEnd: () => process.exit(0) });

@@ -30,6 +30,9 @@ import { runDirectoryOf } from './daemon/directory/run-directory.ts';
 import { withPort } from './daemon/host-addresses.ts';
 import { realLog } from './daemon/log.ts';
 import { probeHostNetwork } from './daemon/network-capabilities.ts';
+import { formatFailure } from './daemon/service/log-lines.ts';
+import { setProcessName } from './daemon/service/process-name.ts';
+import { takeReadyNotifier, writesToJournal } from './daemon/service/systemd.ts';
 import { findShutdownReason } from './daemon/shutdown-reason.ts';
 import { serveMonitoring } from './monitoring-server.ts';
 import { proxyAdvice, proxyVariableOf } from './proxy-settings.ts';
@@ -93,7 +96,9 @@ function apiOptionsOf(flags: Flags, log: Log): ApiOptions {
 }
 
 async function run(flags: Flags): Promise<void> {
-  const log = realLog(flags.logLevel);
+  setProcessName('shoald');
+  const notifyReady = takeReadyNotifier();
+  const log = realLog(flags.logLevel, flags.logFormat);
   endOnFault(log);
   const proxyVariable = proxyVariableOf(process.env);
   if (proxyVariable) log.info({}, `${proxyVariable} ${proxyAdvice}`);
@@ -153,6 +158,7 @@ async function run(flags: Flags): Promise<void> {
   });
   const metrics = serveMonitoring(flags.metricsAddr, daemon, log);
   endOnSignal(daemon, api, metrics, log);
+  await notifyReady();
 }
 
 /** Listens on `hosts`, and on the dashboard's address if there is one. */
@@ -221,6 +227,6 @@ try {
   else await run(flags);
 } catch (error) {
   if (error instanceof CommanderError) process.exit(error.exitCode === 0 ? 0 : 2);
-  process.stderr.write(`shoald: ${messageOf(error)}\n`);
+  process.stderr.write(formatFailure(messageOf(error), writesToJournal()));
   process.exit(error instanceof UsageError ? 2 : 1);
 }

@@ -15,6 +15,7 @@ import { proxyAdvice, proxyFlags } from '../proxy-settings.ts';
 import { UsageError } from '../usage-error.ts';
 import { auditTargetOf } from './audit/audit-output.ts';
 import { type LogLevel, logLevels } from './log.ts';
+import { type LogFormat, logFormats } from './service/log-lines.ts';
 import { defaultSettingsPath, settingWords } from './settings-file.ts';
 
 /** The flags of shoald's command line. */
@@ -30,6 +31,7 @@ export interface Flags {
   dataPlane: 'auto' | 'proxy' | 'off';
   dataPathKeyRotation: string;
   logLevel: LogLevel;
+  logFormat: LogFormat;
   name?: string;
   nodeGenericResource?: string[];
   tlscacert?: string;
@@ -82,6 +84,14 @@ export function makeProgram(): Command {
     )
     .addOption(
       new Option('--log-level <level>', 'lowest level that is logged').choices(logLevels).default('info'),
+    )
+    .addOption(
+      new Option(
+        '--log-format <format>',
+        "format of the log; auto is text in systemd's journal and json elsewhere",
+      )
+        .choices(logFormats)
+        .default('auto'),
     )
     .option('--name <name>', "the node's name (default: the host's name)")
     .option(

@@ -1,18 +1,21 @@
-/** The daemons' log: lines of JSON. */
+/** The daemon's log. */
 import { type Logger, pino } from 'pino';
 import type { Log } from '../../proto/runtime/runtime.ts';
+import { formatRecord, type LogFormat } from './service/log-lines.ts';
+import { writesToJournal } from './service/systemd.ts';
 
 export const logLevels = ['debug', 'info', 'warn', 'error', 'silent'] as const;
 export type LogLevel = (typeof logLevels)[number];
 
-/** A log of one JSON object a line on standard error. */
-export function realLog(level: LogLevel): Log {
-  return wrap(
-    pino(
-      { level, base: {}, timestamp: pino.stdTimeFunctions.isoTime },
-      pino.destination({ fd: 2, sync: false }),
-    ),
-  );
+/** A log of one line for each record on standard error. The format `auto` is text in the journal, and JSON everywhere else. */
+export function realLog(level: LogLevel, wanted: LogFormat): Log {
+  const isJournal = writesToJournal();
+  const automatic = isJournal ? 'text' : 'json';
+  const format = wanted === 'auto' ? automatic : wanted;
+  const output = pino.destination({ fd: 2, sync: false });
+  const formatted = { write: (json: string) => output.write(formatRecord(json, format, isJournal)) };
+  const options = { level, base: {}, timestamp: pino.stdTimeFunctions.isoTime };
+  return wrap(pino(options, format === 'json' && !isJournal ? output : formatted));
 }
 
 function wrap(logger: Logger): Log {

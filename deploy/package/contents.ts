@@ -34,6 +34,8 @@ const copied = [
   'CHANGELOG.md',
   'LICENSE',
   'README.md',
+  'deploy/firewalld/service.xml',
+  'deploy/firewalld/zone.xml',
   'deploy/run-daemon',
   'deploy/shoald',
   'deploy/shoald.service',

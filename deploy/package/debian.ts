@@ -9,6 +9,7 @@ import {
   readdirSync,
   readFileSync,
   rmSync,
+  statSync,
   writeFileSync,
 } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -48,31 +49,51 @@ export function buildDebian(options: DebianOptions): string {
     for (const part of ['deploy/run-daemon', 'deploy/shoald', 'dist', 'proto', 'package.json']) {
       cpSync(join(contents, part), at(join('usr/lib/shoal', part)), { recursive: true });
     }
+    for (const name of ['shoal.js', 'shoald.js']) {
+      // The programs in /usr/bin run these files with the package's Node, not with a `node` in PATH.
+      const text = readFileSync(join(contents, 'dist/cli', name), 'utf8');
+      write(`usr/lib/shoal/dist/cli/${name}`, text.replace(/^#!.*\n/, ''));
+    }
     cpSync(nodeOf(options), at('usr/lib/shoal/bin/node'));
     write('usr/bin/shoal', program('exec "$SHOAL_NODE" /usr/lib/shoal/dist/cli/shoal.js "$@"'), 0o755);
     write('usr/bin/shoald', program('exec /usr/lib/shoal/deploy/shoald "$@"'), 0o755);
     for (const page of readdirSync(join(contents, 'man'))) {
-      write(`usr/share/man/man1/${page}.gz`, gzipSync(readFileSync(join(contents, 'man', page))));
+      write(`usr/share/man/man1/${page}.gz`, compressed(readFileSync(join(contents, 'man', page))));
     }
     for (const [shell, path] of Object.entries(completions)) {
       write(path, readFileSync(join(contents, 'completion', `shoal.${shell}`)));
     }
     for (const unit of ['shoald.service', 'shoald.socket']) {
-      write(`lib/systemd/system/${unit}`, readFileSync(join(contents, 'deploy', unit)));
+      write(`usr/lib/systemd/system/${unit}`, readFileSync(join(contents, 'deploy', unit)));
     }
+    write(
+      'usr/lib/firewalld/services/shoal.xml',
+      readFileSync(join(contents, 'deploy/firewalld/service.xml')),
+    );
+    write('usr/lib/firewalld/zones/shoal.xml', readFileSync(join(contents, 'deploy/firewalld/zone.xml')));
     for (const part of ['docs', 'deploy/monitoring']) {
       cpSync(join(contents, part), at(join('usr/share/doc/shoal', part)), { recursive: true });
     }
     for (const name of ['README.md', 'CHANGELOG.md', 'ARCHITECTURE.md']) {
       write(`usr/share/doc/shoal/${name}`, readFileSync(join(contents, name)));
     }
-    write('usr/share/doc/shoal/copyright', copyright(options));
+    write('usr/share/doc/shoal/copyright', copyright);
+    write('usr/share/doc/shoal/third-party-licences.txt.gz', compressed(thirdPartyLicences(options)));
+    write('usr/share/doc/shoal/changelog.gz', compressed(changelog(options)));
+    write('usr/share/lintian/overrides/shoal', lintianOverrides);
     mkdirSync(at('etc/shoal'));
-    for (const [name, text] of Object.entries(scripts))
-      write(`DEBIAN/${name}`, `#!/bin/sh\nset -e\n${text}\n`, 0o755);
-    write('DEBIAN/control', control(manifest, architecture));
+    const inTree = (script: string) => execFileSync('sh', ['-ec', script], { cwd: tree, encoding: 'utf8' });
+    const sizeKiB = Number.parseInt(inTree('du -sk --apparent-size .'), 10);
+    write('DEBIAN/md5sums', inTree('find usr -type f -exec md5sum {} + | sort -k 2'));
+    for (const name of ['postinst', 'prerm', 'postrm']) {
+      write(`DEBIAN/${name}`, readFileSync(join(options.root, 'deploy/package', name)), 0o755);
+    }
+    write('DEBIAN/control', control(manifest, architecture, sizeKiB));
     const path = join(folder, `shoal_${manifest.version}_${architecture}.deb`);
-    execFileSync('dpkg-deb', ['--build', '--root-owner-group', '-Zzstd', tree, path], { stdio: 'ignore' });
+    // Higher levels of xz take a minute for Node.
+    execFileSync('dpkg-deb', ['--build', '--root-owner-group', '-Zxz', '-z1', tree, path], {
+      stdio: 'ignore',
+    });
     return path;
   } finally {
     rmSync(tree, { recursive: true });
@@ -114,41 +135,56 @@ function program(line: string): string {
   return `#!/bin/sh\nSHOAL_NODE=/usr/lib/shoal/bin/node\nexport SHOAL_NODE\n${line}\n`;
 }
 
-function copyright(options: DebianOptions): string {
-  const node = readFileSync(join(dirname(dirname(nodeOf(options))), 'LICENSE'), 'utf8');
-  const own = readFileSync(join(options.contents, 'LICENSE'), 'utf8');
-  const libraries = readFileSync(join(options.contents, 'licences.txt'), 'utf8');
-  return `${own}\n\n${libraries}\n\nThe package also contains Node.js, with this licence:\n\n${node}`;
+function compressed(text: string | Uint8Array): Uint8Array {
+  return gzipSync(text, { level: 9 });
 }
 
-function control({ version, description }: Manifest, architecture: Architecture): string {
+const maintainer = 'The Shoal project <shoal@project.invalid>';
+
+const copyright = `Shoal
+Copyright 2026 The Shoal project
+
+Licensed under the Apache License, Version 2.0. On Debian systems its text is
+in /usr/share/common-licenses/Apache-2.0.
+
+The package contains Node.js and libraries from npm. Their copyright notices
+and licences are in /usr/share/doc/shoal/third-party-licences.txt.gz.
+`;
+
+function thirdPartyLicences(options: DebianOptions): string {
+  const node = readFileSync(join(dirname(dirname(nodeOf(options))), 'LICENSE'), 'utf8');
+  const libraries = readFileSync(join(options.contents, 'licences.txt'), 'utf8');
+  return `${libraries}\n\nThe package also contains Node.js, with this licence:\n\n${node}`;
+}
+
+function changelog({ root, manifest }: DebianOptions): string {
+  const date = statSync(join(root, 'CHANGELOG.md')).mtime.toUTCString().replace('GMT', '+0000');
+  return `shoal (${manifest.version}) unstable; urgency=medium
+
+  * The changes are listed in /usr/share/doc/shoal/CHANGELOG.md.
+
+ -- ${maintainer}  ${date}
+`;
+}
+
+const lintianOverrides = `# This is the unchanged build of the Node.js project.
+shoal: embedded-library * [usr/lib/shoal/bin/node]
+shoal: unstripped-binary-or-object [usr/lib/shoal/bin/node]
+shoal: hardening-no-pie [usr/lib/shoal/bin/node]
+`;
+
+function control({ version }: Manifest, architecture: Architecture, sizeKiB: number): string {
   return `Package: shoal
 Version: ${version}
 Architecture: ${architecture}
-Maintainer: The Shoal project <shoal@project.invalid>
+Maintainer: ${maintainer}
+Installed-Size: ${sizeKiB}
 Section: admin
 Priority: optional
 Depends: libc6 (>= 2.28), libstdc++6, nftables, iptables, iproute2, conntrack, kmod
 Recommends: docker.io | docker-ce, wireguard-tools
-Description: ${description}
- Managers keep services running on the nodes of a cluster, and agents run their tasks on the Docker Engine of each node.
+Description: Docker Swarm compatible cluster scheduler
+ Managers keep services running on the nodes of a cluster, and agents run
+ their tasks on the Docker Engine of each node.
 `;
 }
-
-const units = 'shoald.socket shoald.service';
-const isSystemdRunning = '[ -d /run/systemd/system ]';
-
-/**
- * Containers keep running whatever happens to the daemon. Only the first installation enables the units, so that they
- * stay disabled if an administrator chose that.
- */
-const scripts = {
-  postinst: `if [ -z "$2" ] && command -v systemctl >/dev/null; then systemctl enable --quiet ${units} || true; fi
-${isSystemdRunning} || exit 0
-systemctl daemon-reload
-if systemctl is-active --quiet shoald.service; then systemctl restart shoald.service
-elif systemctl is-enabled --quiet shoald.service; then systemctl start ${units}; fi`,
-  prerm: `if [ "$1" = remove ] && ${isSystemdRunning}; then systemctl stop ${units}; fi`,
-  postrm: `if [ "$1" = purge ]; then for unit in ${units}; do rm -f /etc/systemd/system/*.wants/$unit; done; fi
-if ${isSystemdRunning}; then systemctl daemon-reload; fi`,
-} as const;

@@ -96,7 +96,7 @@ describe('lab: installations', () => {
       const script = `! command -v node\ndpkg -i /shoal.deb >&2\n${oneNodeCluster}`;
       const inside = `mount -t proc proc "${debian}/proc"\nexec chroot "${debian}" sh -c '${script.replaceAll("'", "'\\''")}'`;
       assert.equal(await apart(inside), '2/2');
-      assert.ok(existsSync(join(debian, 'lib/systemd/system/shoald.socket')));
+      assert.ok(existsSync(join(debian, 'usr/lib/systemd/system/shoald.socket')));
     });
 
     it('the Debian package under systemd', async function () {
