@@ -214,7 +214,7 @@ engine_pid() { # outer pid of the engine: the process of the host's own group th
     if [[ $(awk '/^NSpid/{print $NF}' "/proc/$q/status" 2>/dev/null) == "$in" ]]; then echo "$q"; return; fi; done; return 1; }
 
 c_up() {
-  [[ ${1:-} =~ ^[0-9]+$ ]] && (( $1 >= 1 && $1 <= 240 )) || die "usage: lab up N"
+  [[ ${1:-} =~ ^[0-9]+$ ]] && (( $1 <= 240 )) || die "usage: lab up N"
   [[ $EUID == 0 ]] || die "must be root"
   local b i hs=(); for b in unshare nsenter ip curl flock awk dnsmasq; do command -v $b >/dev/null || die "missing: $b"; done
   [[ -n ${LAB_NO_ENGINE:-}${LAB_ENGINE:-} ]] || command -v dockerd >/dev/null || die "missing: dockerd"
