@@ -111,6 +111,7 @@ function resolve(
 ): { step: Step; found: Found[] } {
   const names = new DnsZone();
   names.follow(desired);
+  names.setContainers('tasks', [{ addresses: Object.fromEntries(addresses), nameservers: [] }]);
   const type = wantsIpv6 ? 'AAAA' : 'A';
   const answers = [...addresses].flatMap(([networkId, list]) =>
     list.map((address) => names.answer({ name, type }, { networkId, address })),
