@@ -115,6 +115,18 @@ describe('lab: machines that change', () => {
     assert.equal(await page(), 'web');
   });
 
+  it('a host that loses power does not get the time of a slow daemon', async () => {
+    await third.startShoald();
+    await joinAsWorker(third);
+    await third.powerOff();
+    const { Message = '' } = await waitFor('the node to be down', patienceMs, async () => {
+      const { Status } = await nodeNamed(manager, third.name);
+      return Status.State === 'down' && Status;
+    });
+    assert.ok(Number(/has sent nothing for ([\d.]+) s/.exec(Message)?.[1]) < 5, Message);
+    await manager.shoal('node', 'rm', third.name);
+  });
+
   it('a renamed host has its new name within a minute, and keeps its containers', async () => {
     const before = await containerFingerprint(worker);
     await worker.exec('hostname', 'renamed');
