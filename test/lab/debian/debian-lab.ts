@@ -1,0 +1,142 @@
+/**
+ * Lab hosts that boot Debian 13 in systemd-nspawn, with its systemd, Docker Engine, ufw and firewalld, on a LAN in 10.0.0.0/16.
+ * They use this machine's kernel. The switch and its resolver are those of lab.sh.
+ */
+import { execFile, spawn } from 'node:child_process';
+import { appendFileSync, closeSync, copyFileSync, existsSync, mkdirSync, openSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { promisify } from 'node:util';
+import { labMissing, type Output, repositoryRoot, waitFor } from '../lab.ts';
+
+const run = promisify(execFile);
+const folder = join(repositoryRoot, 'test/lab/debian');
+const labScript = join(repositoryRoot, 'test/lab/lab.sh');
+const bootTimeoutMs = 180_000;
+
+/** Returns why these hosts can't run on this machine; undefined when they can. */
+export function debianLabMissing(): string | undefined {
+  const missing = ['mmdebstrap', 'systemd-nspawn'].filter((program) => !existsSync(`/usr/bin/${program}`));
+  return labMissing() ?? (missing.length > 0 ? `the lab needs ${missing.join(', ')}` : undefined);
+}
+
+/** One host. The address of h1 is 10.0.0.11, that of h2 10.0.0.12, and so on. */
+export class DebianHost {
+  readonly name: string;
+  readonly address: string;
+  readonly #lab: DebianLab;
+
+  constructor(lab: DebianLab, number: number) {
+    this.#lab = lab;
+    this.name = `h${number}`;
+    this.address = `10.0.0.${10 + number}`;
+  }
+
+  /** Runs a shell script as root and returns its trimmed output. Rejects with all output when a command fails. */
+  async shell(script: string): Promise<string> {
+    // The host's systemd is the only child of systemd-nspawn.
+    const enter = `read -r nspawn <"$0"; exec nsenter --all --target $(pgrep --newest --parent $nspawn) "$@"`;
+    const environment = [
+      'env',
+      '-i',
+      'HOME=/root',
+      'PATH=/usr/sbin:/usr/bin',
+      'DEBIAN_FRONTEND=noninteractive',
+    ];
+    const command = [...environment, 'bash', '-eo', 'pipefail', '-c', `cd\n${script}`];
+    try {
+      const pidFile = join(this.#lab.dataDir, this.name, 'nspawn.pid');
+      return (await this.#lab.onSwitch('sh', '-ec', enter, pidFile, ...command)).stdout.trim();
+    } catch (error) {
+      const { stdout, stderr } = error as Output;
+      throw new Error(`${this.name}$ ${script}\n${stdout}${stderr}`);
+    }
+  }
+
+  async waitUntilBooted(): Promise<void> {
+    const script = 'test ! -e /run/rebooting; systemctl is-system-running --wait || systemctl --failed';
+    await waitFor(`${this.name} to boot`, bootTimeoutMs, async () => {
+      const state = await this.shell(script);
+      if (state !== 'running') throw new Error(state);
+      return true;
+    });
+  }
+
+  async reboot(): Promise<void> {
+    await this.shell('touch /run/rebooting; systemctl --no-block reboot');
+    await this.waitUntilBooted();
+  }
+}
+
+export class DebianLab {
+  readonly name: string;
+  readonly hosts: readonly DebianHost[];
+  /** The command that runs the words after it in the namespaces of the switch. */
+  readonly enterSwitch: readonly string[];
+  readonly #labCommand: readonly string[];
+
+  constructor(name: string, count: number) {
+    this.name = `${name}${process.env.SHOAL_LAB_SUFFIX ?? ''}`;
+    this.hosts = Array.from({ length: count }, (_, index) => new DebianHost(this, index + 1));
+    const settings = [
+      `LAB_NAME=${this.name}`,
+      'LAB_NET=10.0.0',
+      'LAB_PREFIX=16',
+      `LAB_CPU_SHARES=${1024 * count}`,
+    ];
+    this.#labCommand = ['env', ...settings, labScript];
+    this.enterSwitch = [...this.#labCommand, 'exec', 'sw'];
+  }
+
+  get dataDir(): string {
+    return `/var/lib/${this.name}/debian`;
+  }
+
+  /** Hosts read this directory as /mnt. */
+  get sharedDir(): string {
+    return join(this.dataDir, 'shared');
+  }
+
+  /** Boots the hosts. The first call on a machine builds their root file system, which takes about a minute. */
+  async up(): Promise<void> {
+    const cache = join(repositoryRoot, 'node_modules/.cache/shoal-debian-13');
+    const root = (await run(join(folder, 'build-root.sh'), [cache])).stdout.trim();
+    if (process.env.SHOAL_LAB_LIST) appendFileSync(process.env.SHOAL_LAB_LIST, `${this.name}\n`);
+    await this.down();
+    await runWords([...this.#labCommand, 'up', '0']);
+    mkdirSync(this.sharedDir, { recursive: true });
+    for (const { name, address } of this.hosts) {
+      const log = openSync(join(this.dataDir, `${name}.log`), 'a');
+      const [program, ...words] = [
+        ...this.enterSwitch,
+        join(folder, 'run-host.sh'),
+        name,
+        `${address}/16`,
+        root,
+      ];
+      spawn(program!, words, { stdio: ['ignore', log, log], detached: true }).unref();
+      closeSync(log);
+    }
+    await Promise.all(this.hosts.map((host) => host.waitUntilBooted()));
+  }
+
+  /** Makes a file of this machine readable on all hosts, and returns its path there. */
+  share(path: string): string {
+    copyFileSync(path, join(this.sharedDir, basename(path)));
+    return `/mnt/${basename(path)}`;
+  }
+
+  /** Runs a command on the switch, which is a client on the hosts' LAN. */
+  onSwitch(...command: string[]): Promise<Output> {
+    return runWords([...this.enterSwitch, ...command]);
+  }
+
+  async down(): Promise<void> {
+    await runWords([...this.#labCommand, 'down']);
+  }
+}
+
+function runWords([program, ...words]: readonly string[]): Promise<Output> {
+  const running = run(program!, words, { maxBuffer: 64 * 1024 * 1024, timeout: 300_000 });
+  running.child.stdin?.end();
+  return running;
+}

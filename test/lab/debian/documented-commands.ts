@@ -1,0 +1,27 @@
+/** The commands that README.md and docs/install.md show, so that a test fails when a page stops being true. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { repositoryRoot } from '../lab.ts';
+
+/** The lines of the indented code blocks below `heading` that match `pattern`, without comments. */
+function commandsIn(page: string, heading: string, pattern: RegExp): string[] {
+  const sections = readFileSync(join(repositoryRoot, page), 'utf8').split(/^#+ /m);
+  const commands = (sections.find((section) => section.startsWith(`${heading}\n`)) ?? '')
+    .split('\n')
+    .filter((line) => /^ {4}\S/.test(line))
+    .map((line) => line.replace(/ +# .*/, '').trim())
+    .filter((line) => pattern.test(line));
+  assert.notDeepEqual(commands, [], `${page} has no command like ${pattern} below "${heading}"`);
+  return commands;
+}
+
+/** The README's commands that match `pattern`. Those for one host begin with a prompt such as `h1$`. */
+export function readmeCommands(pattern: RegExp): string[] {
+  return commandsIn('README.md', 'A cluster of three machines', pattern);
+}
+
+/** The script that sets up a firewall for a cluster whose nodes have their addresses in the subnet `nodes`. */
+export function firewallScript(firewall: 'ufw' | 'firewalld', nodes: string): string {
+  return commandsIn('docs/install.md', firewall, /./).join('\n').replaceAll('10.77.0.0/24', nodes);
+}
