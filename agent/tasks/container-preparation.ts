@@ -49,7 +49,7 @@ export async function prepareContainer(
   const planned = planFiles(task, node, payloads);
   const allFiles = (attachment: Attachment, hostname: string) => {
     const hosts = hostsFile(task, attachment, hostname);
-    return [...planned, ...networkFiles(attachment), ...(hosts ? [hosts] : [])];
+    return [...planned, ...networkFiles(task, attachment), ...(hosts ? [hosts] : [])];
   };
   const attached = progress.during('joining its networks', networks.attach(task));
   const work = [

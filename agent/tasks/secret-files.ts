@@ -64,10 +64,11 @@ export interface TaskFiles {
 }
 
 /** The files that a task needs for its networks. They follow its secrets and configs, which `rewrite` finds by position. */
-export function networkFiles(attachment: Attachment): PlannedFile[] {
+export function networkFiles(task: WireTask, attachment: Attachment): PlannedFile[] {
   if (attachment.kind === 'mode' || attachment.resolvConf === undefined) return [];
   const { target, text } = attachment.resolvConf;
-  return [{ target, data: Buffer.from(text), uid: 0, gid: 0, mode: 0o644 }];
+  const isWritable = containerOf(task).read_only !== true;
+  return [{ target, data: Buffer.from(text), uid: 0, gid: 0, mode: 0o644, isWritable }];
 }
 
 /** The versions of a task's secrets and configs as text, to be compared. */
