@@ -18,6 +18,7 @@ export interface LabFile {
 export const labFiles: Readonly<Record<string, LabFile>> = {
   'conformance/clients/clients': { seconds: 100, feature: 'Docker’s API, by three clients' },
   'lab/benches/tiny-benches': { seconds: 200 },
+  'lab/comparison/comparison': { seconds: 200 },
   'lab/dashboard/dashboard': { seconds: 90, feature: 'the dashboard' },
   'lab/debian/debian-13': { seconds: 270, needsQuiet: true },
   'lab/docker/docker-cli': { seconds: 40, feature: 'the stock docker command' },
