@@ -52,6 +52,23 @@ export async function deleteFlowsToHost(kernel: Kernel, ports: readonly number[]
   if (removals.size > 0) await kernel.run('sh', ['-s'], `${[...removals].join('')}true\n`);
 }
 
+/**
+ * To be called when the rules that redirect DNS queries were added. Earlier queries, such as those to the DNS process of
+ * 0.2.0, have left entries that lead to port 53 itself. A query that reuses their source port would be refused. Errors: as above.
+ */
+export async function deleteUnredirectedQueries(
+  kernel: Kernel,
+  nameservers: readonly string[],
+): Promise<void> {
+  if (nameservers.length === 0) return;
+  const flows = ['-p', 'udp', '--dport', '53', '--reply-port-src', '53'];
+  const listing = await kernel.run('conntrack', ['-L', ...flows]);
+  const removals = nameservers
+    .filter((address) => listing.includes(` dst=${address} `))
+    .map((address) => `conntrack -D ${flows.join(' ')} -d ${address}\n`);
+  if (removals.length > 0) await kernel.run('sh', ['-s'], `${removals.join('')}true\n`);
+}
+
 /** The same key for all spellings of an address. */
 function keyOf(address: string): string {
   return isIpv6(address) ? hexadecimalOf(address) : address;

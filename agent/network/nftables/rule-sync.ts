@@ -6,13 +6,13 @@
  * are known only the differences are worked out, otherwise they are read from the kernel.
  */
 import type { Clock } from '../../../proto/runtime/runtime.ts';
-import { type DesiredDataPlane, dnsServerPort, type PublishedPort } from '../desired-state.ts';
+import { type DesiredDataPlane, dnsServerPort, nameserversOf, type PublishedPort } from '../desired-state.ts';
 import type { Kernel } from '../kernel/kernel.ts';
 import { PortReservations, portKey } from '../proxy/port-reservations.ts';
 import { bothFamilies, isProxied, type ListeningPort, proxiedPortsOfMesh } from '../proxy/proxied-ports.ts';
 import { TcpProxy } from '../proxy/tcp-proxy.ts';
 import { ruleChanges } from '../reconcile-plan.ts';
-import { deleteFlowsToHost } from './conntrack.ts';
+import { deleteFlowsToHost, deleteUnredirectedQueries } from './conntrack.ts';
 import { type KernelCounters, readKernelCounters } from './kernel-counters.ts';
 import { parseRuleset, rulesetCommands } from './nft-syntax.ts';
 import { type RulesetOptions, rulesetOf } from './ruleset.ts';
@@ -149,6 +149,8 @@ export class RuleSync {
     const added = udpPortsOf(after).filter((port) => !had.has(port));
     // Without the tool, such flows end when their sender pauses.
     deleteFlowsToHost(this.#kernel, added).catch(() => {});
+    if (before !== undefined) return;
+    deleteUnredirectedQueries(this.#kernel, after.networks.flatMap(nameserversOf)).catch(() => {});
   }
 
   /**
