@@ -44,7 +44,8 @@ export function causesOf(probe: FailedProbe, firewall: HostFirewall | undefined,
   const isDns = probe.Kind === 'dns';
   const isTunnelled = probe.Kind === 'task' && probe.IsEncrypted;
   const causes = [
-    ...firewalldCauses(firewall, isTunnelled),
+    // firewalld accepts whatever DNAT has redirected, which includes the DNS queries.
+    ...(isDns ? [] : firewalldCauses(firewall, isTunnelled)),
     ...(isDns ? dnsCauses(firewall) : forwardCauses(firewall)),
     ...(isTunnelled ? tunnelCauses(firewall, vxlanPort) : []),
   ];

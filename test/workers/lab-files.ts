@@ -21,6 +21,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/comparison/comparison': { seconds: 200 },
   'lab/dashboard/dashboard': { seconds: 90, feature: 'the dashboard' },
   'lab/debian/debian-13': { seconds: 270, needsQuiet: true },
+  'lab/debian/doctor-firewalls': { seconds: 200 },
   'lab/docker/docker-cli': { seconds: 40, feature: 'the stock docker command' },
   'lab/docker/docker-flags': { seconds: 78 },
   'lab/docker/engine': { seconds: 30, hasTwoEngines: true },

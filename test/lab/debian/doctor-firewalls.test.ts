@@ -1,0 +1,66 @@
+/** `doctor` against the real ufw and nftables service of Debian 13. Each fault is caused on h2. */
+import assert from 'node:assert/strict';
+import type { Finding } from '../../../cli/diagnosis/finding.ts';
+import { waitFor } from '../lab.ts';
+import { type DebianHost, DebianLab, debianLabMissing } from './debian-lab.ts';
+import { buildDebianPackage } from './debian-package.ts';
+
+const minuteMs = 60_000;
+
+describe('lab: doctor and the firewalls of Debian 13', function () {
+  this.timeout(8 * minuteMs);
+  this.bail(true);
+  const lab = new DebianLab('shoal-debian-doctor', 2);
+  const [h1, h2] = lab.hosts as [DebianHost, DebianHost];
+
+  before(async function () {
+    this.timeout(15 * minuteMs);
+    if (debianLabMissing()) return this.skip();
+    await lab.up();
+    await buildDebianPackage(lab.sharedDir);
+    const install = `apt-get install --yes /mnt/*.deb
+      install -D ${lab.share('/bin/busybox')} image/bin/busybox; tar -C image -c . | docker import - busybox:lab`;
+    await Promise.all(lab.hosts.map((host) => host.shell(install)));
+    await h1.shell(`shoal swarm init --advertise-addr ${h1.address} --dispatcher-heartbeat 5s`);
+    await h2.shell(
+      `shoal swarm join --token ${await h1.shell('shoal swarm join-token -q worker')} ${h1.address}`,
+    );
+    await h1.shell(`shoal network create -d overlay --opt encrypted secret
+      shoal service create --name web --mode global --network secret --stop-grace-period 0s busybox:lab busybox sleep 9999`);
+    await repair();
+  });
+
+  after(async () => {
+    if (!debianLabMissing()) await lab.down();
+  });
+
+  /** Waits until exactly these are found, and runs the command of each on h2 as it is printed. */
+  async function repair(...expected: RegExp[]): Promise<void> {
+    const found = await waitFor(`the findings [${expected}]`, 2 * minuteMs, async () => {
+      // Without running tasks there would be nothing to find.
+      assert.equal(await h1.shell("shoal service ls --format '{{.Replicas}}'"), '2/2');
+      const findings: Finding[] = JSON.parse(await h1.shell('shoal doctor --format json || true'));
+      const lines = findings.map(({ where, what, remedy }) => `${where}: ${what} → ${remedy}`);
+      assert.equal(lines.length, expected.length, lines.join('\n'));
+      for (const [at, pattern] of expected.entries()) assert.match(lines[at]!, pattern);
+      return findings;
+    });
+    for (const { remedy } of found) await h2.shell(/^on h2: (.*)/.exec(remedy)?.[1] ?? assert.fail(remedy));
+  }
+
+  const closedPorts = (command: string) =>
+    [4789, 51840, 51841].map((port) => new RegExp(`^h2: ${port}/udp .* → on h2: ${command}`));
+
+  it('prints the commands of ufw for the closed ports', async () => {
+    await h2.shell('ufw --force enable');
+    await repair(...closedPorts(`ufw allow proto udp from ${h1.address} `));
+    await repair();
+    await h2.shell('ufw disable');
+  });
+
+  it('finds the NAT rules that a restart of nftables has removed', async () => {
+    await h2.shell('systemctl restart nftables');
+    await repair(/^h2: .* NAT rules for secret are missing.* → on h2: systemctl restart docker/);
+    await repair();
+  });
+});
