@@ -7,7 +7,8 @@ import { repositoryRoot } from '../lab.ts';
 
 const run = promisify(execFile);
 
-const previousRelease = '68b9714224edbe4a07c9764160e230a42ba1efb3';
+const previousRelease = '841655db5a76a8b887f66da5b3c543795867c004';
+export const previousVersion = '0.2.0';
 
 /**
  * Builds the previous release in the new directory `folder`, and returns its path. Rejects with what to do when the

@@ -1,6 +1,6 @@
 /**
  * Upgrades a cluster from the previous release host by host, by the steps of docs/upgrade.md, while a service answers
- * requests and clients change the cluster. No request and no change may fail, and no container may be restarted.
+ * requests, tasks look up names and clients change the cluster. No request and no change may fail, and no container may be restarted.
  */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -22,13 +22,20 @@ import {
   nodesSeenBy,
   runningTasks,
 } from '../cluster.ts';
-import { Lab, type LabHost, labMissing, repositoryRoot, waitFor } from '../lab.ts';
-import { buildPreviousRelease } from './previous-release.ts';
+import { realImage } from '../images/real-images.ts';
+import { Lab, type LabHost, labMissing, type Output, repositoryRoot, waitFor } from '../lab.ts';
+import { create, runInContainer, waitForRunning } from '../requests.ts';
+import { buildPreviousRelease, previousVersion } from './previous-release.ts';
 
 const replicas = 10;
 const requestsPerSecond = 40;
 const keptConnections = 8;
 const boundMs = 90_000;
+/** A task on each node that looks up a service and an external name five times a second, and logs each result. */
+const lookingUp = [
+  ...['--mode', 'global', '--network', 'app', '--init', 'glibc-client:lab', 'sh', '-c'],
+  'while :; do resolve web >/dev/null && resolve outside.test >/dev/null && echo found || date -u >&2; sleep 0.2; done',
+];
 
 describe('lab: an upgrade from the previous release', function () {
   this.timeout(600_000);
@@ -36,6 +43,8 @@ describe('lab: an upgrade from the previous release', function () {
   let folder: string | undefined;
   let previous: string;
   let managers: LabHost[];
+  /** The look-ups that had failed when a host's DNS process was replaced. One that is under way at that moment may fail. */
+  const failedAtChange = new Map<LabHost, string>();
 
   before(async function () {
     const missing = labMissing();
@@ -45,20 +54,25 @@ describe('lab: an upgrade from the previous release', function () {
     lab = await Lab.up(5, 'shoal-lab-upgrade');
     // Nodes of 0.2.0 answer the DNS queries of their tasks only where the firewall lets them in.
     await lab.allow('53/udp', 53);
+    await lab.setName('outside.test', '192.0.2.80');
+    await lab.script('image', 'glibc-client:lab', await realImage('glibc-client'));
     for (const host of lab.hosts) host.release = previous;
     managers = lab.hosts.slice(0, 3);
     await formCluster(lab, managers.length);
     const first = lab.host(1);
-    // The first step, because agents of the previous release don't announce their restart.
-    await first.shoal('swarm', 'update', '--dispatcher-heartbeat', '30s');
+    // The hosts share the machine with other tests. Without this, nodes would be marked down when it is busy.
+    await first.shoal('swarm', 'update', '--dispatcher-heartbeat', '5s');
+    await first.shoal('network', 'create', '-d', 'overlay', 'app');
     await sendSnapshots(first);
     await first.shoal(
       ...['service', 'create', '--name', 'web', '--replicas', String(replicas), '--publish', '8080:80'],
-      ...['--detach', ...httpServer.flags, 'busybox:lab', ...httpServer.command],
+      ...['--network', 'app', '--detach', ...httpServer.flags, 'busybox:lab', ...httpServer.command],
     );
     await waitFor(`${replicas} tasks`, boundMs, async () => {
       return (await runningTasks(first, 'web')).length === replicas;
     });
+    await create(first, 'early', ...lookingUp);
+    await waitForRunning(first, 'early', lab.hosts.length);
   });
 
   after(async () => {
@@ -92,7 +106,7 @@ describe('lab: an upgrade from the previous release', function () {
     }
     await host.killShoald('SIGTERM');
     await host.startShoald();
-    const version = release === previous ? undefined : packageVersion();
+    const version = release === previous ? previousVersion : packageVersion();
     await waitFor(`${host.name} to be back, and all nodes and managers with it`, boundMs, async () => {
       const nodes = await nodesSeenBy(observer);
       const { Engine } = nodes.find(({ Description }) => Description.Hostname === host.name)!.Description;
@@ -100,12 +114,39 @@ describe('lab: an upgrade from the previous release', function () {
       const isBack = Engine.Labels?.[daemonVersionLabel] === version;
       return isBack && nodes.every(isReady) && reachable.length === managers.length;
     });
+    await waitFor(`${host.name} to have one DNS process`, boundMs, async () => {
+      const { stdout } = await host.exec('sh', '-c', 'grep -l "shoal-name[s]" /proc/[0-9]*/cmdline || true');
+      return stdout.trim().split('\n').length === 1;
+    });
+    failedAtChange.set(host, (await host.engine('logs', await containerOf(host, 'early'))).stderr);
     return (await leading()).release;
   }
 
-  it('no request and no change fails, and no container is restarted', async () => {
+  async function containerOf(host: LabHost, service: string): Promise<string> {
+    const filter = `label=com.docker.swarm.service.name=${service}`;
+    return (await host.engine('ps', '-q', '--filter', filter)).stdout.trim();
+  }
+
+  /** What the tasks of a service have logged so far, by host. Only failed look-ups go to standard error. */
+  function lookUps(service: string): Promise<Output[]> {
+    return Promise.all(lab.hosts.map(async (host) => host.engine('logs', await containerOf(host, service))));
+  }
+
+  /** On every host, the service's task finds all tasks of web, and reaches web by its name. */
+  async function reachesWeb(service: string): Promise<void> {
+    for (const host of lab.hosts) {
+      const container = await containerOf(host, service);
+      const addresses = await runInContainer(host, container, 'resolve', 'tasks.web');
+      assert.equal(addresses.trim().split('\n').length, replicas, `${service} on ${host.name}`);
+      await runInContainer(host, container, 'sh', '-c', 'timeout 20 wget -q -O - http://$(resolve web)/');
+    }
+  }
+
+  it('no request and no change fails, names keep working, and no container is restarted', async () => {
     const fingerprints = () => Promise.all(lab.hosts.map(containerFingerprint));
     const before = await fingerprints();
+    await reachesWeb('early');
+    const lookUpsBefore = await lookUps('early');
     const loads = [lab.host(2), lab.host(5)].map(({ address }) =>
       startLoad(
         [lab.scriptPath, 'exec', 'sw'],
@@ -125,12 +166,16 @@ describe('lab: an upgrade from the previous release', function () {
       const known = new Set(configs.map(({ Spec }) => Spec.Name));
       return made.filter((name) => !known.has(name));
     };
+    const failed = (logs: Output[]) => logs.map(({ stderr }) => stderr);
+    const expected = () =>
+      lab.hosts.map((host, index) => failedAtChange.get(host) ?? lookUpsBefore[index]!.stderr);
     let results: LoadResult[];
+    let last = managers[0]!;
     try {
       // An agent of this release with managers of the previous one. The other worker has the opposite combination.
       await install(repositoryRoot, lab.host(4));
+      await reachesWeb('early');
       const leaders: string[] = [];
-      let last = managers[0]!;
       for (const waiting = new Set(managers); waiting.size > 0; waiting.delete(last)) {
         const leader = await leading();
         last = [...waiting].find((host) => host !== leader) ?? leader;
@@ -138,6 +183,11 @@ describe('lab: an upgrade from the previous release', function () {
         assert.deepEqual(await lacking(last), []);
       }
       assert.equal(leaders[0], previous, 'the previous release led this one');
+      // These tasks start under both releases, and one of them then goes back to the previous release.
+      await create(last, 'late', ...lookingUp);
+      await waitForRunning(last, 'late', lab.hosts.length);
+      await reachesWeb('late');
+      assert.deepEqual(failed(await lookUps('early')), expected());
       // The way back, to a log that this release wrote, under a leader of this release.
       const { requestPem } = await makeRequest();
       await clientOf(last).post('/users/create', { Name: 'ci', Role: 'view', Request: requestPem });
@@ -147,16 +197,25 @@ describe('lab: an upgrade from the previous release', function () {
       assert.equal(leftOpen(), leftOpenBefore, 'this release answers what is under way before it ends');
       assert.deepEqual(await lacking(last), []);
       assert.ok(snapshotsTaken(last) > snapshots, 'the previous release took a snapshot of this one');
-      // The previous release writes the cluster's object, whose users it does not know.
+      await reachesWeb('late');
+      // The previous release writes the cluster's object, and must keep what this release has stored in it.
       await sendSnapshots(last);
       await install(repositoryRoot, last);
       assert.match((await last.shoal('user', 'ls')).stdout, /^ci +view/m);
       await install(repositoryRoot, lab.host(5));
-      await last.shoal('swarm', 'update', '--dispatcher-heartbeat', '1s');
+      await reachesWeb('late');
+      await last.shoal('service', 'rm', 'late');
     } finally {
       results = await Promise.all(loads.map((load) => load.finish()));
       await Promise.all(writers.map((writer) => writer.stop()));
     }
+    await reachesWeb('early');
+    const lookUpsAfter = await lookUps('early');
+    // Going back makes some look-ups on that host fail, as docs/upgrade.md says.
+    const ofOthers = (failures: string[]) => failures.filter((_, index) => lab.hosts[index] !== last);
+    assert.deepEqual(ofOthers(failed(lookUpsAfter)), ofOthers(expected()));
+    for (const [index, { stdout }] of lookUpsAfter.entries())
+      assert.ok(stdout.length > lookUpsBefore[index]!.stdout.length, 'the look-ups went on');
     for (const { failures, succeeded } of results) {
       assert.deepEqual(failures, []);
       assert.ok(succeeded > requestsPerSecond, `only ${succeeded} requests succeeded`);
@@ -166,6 +225,9 @@ describe('lab: an upgrade from the previous release', function () {
       assert.ok(made.length > 100, `only ${made.length} changes were made`);
     }
     for (const host of managers) assert.deepEqual(await lacking(host), []);
+    await waitFor('the containers of the removed service to end', boundMs, async () =>
+      (await Promise.all(lab.hosts.map((host) => containerOf(host, 'late')))).every((id) => id === ''),
+    );
     assert.deepEqual(await fingerprints(), before);
     const nodes = await nodesSeenBy(managers[0]!);
     const versions = nodes.map(({ Description }) => Description.Engine.Labels?.[daemonVersionLabel]);
