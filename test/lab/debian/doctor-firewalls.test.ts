@@ -1,4 +1,4 @@
-/** `doctor` against the real ufw and nftables service of Debian 13. Each fault is caused on h2. */
+/** `doctor` against the real ufw, firewalld and nftables service of Debian 13. Each fault is caused on h2. */
 import assert from 'node:assert/strict';
 import type { Finding } from '../../../cli/diagnosis/finding.ts';
 import { waitFor } from '../lab.ts';
@@ -61,6 +61,15 @@ describe('lab: doctor and the firewalls of Debian 13', function () {
   it('finds the NAT rules that a restart of nftables has removed', async () => {
     await h2.shell('systemctl restart nftables');
     await repair(/^h2: .* NAT rules for secret are missing.* → on h2: systemctl restart docker/);
+    await repair();
+  });
+
+  it('finds firewalld that was started after Docker, on a host without the zone of the Debian package', async () => {
+    await h2.shell('rm /usr/lib/firewalld/zones/shoal.xml; systemctl start firewalld');
+    await repair(...closedPorts('firewall-cmd '));
+    await repair(
+      /^h2: connections between its tasks and those on h1 fail .* firewalld was started after Docker/,
+    );
     await repair();
   });
 });

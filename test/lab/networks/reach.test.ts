@@ -147,9 +147,13 @@ describe('lab: how services are reached', () => {
   });
 
   it('by name only on their own networks: the ingress network has no names', async () => {
-    const [name] = await ask(lab, await enterTask(lab.host(1), 'web'), [{ to: 'web', servers: 0 }]);
-    const own = [virtual, await virtualAddresses('web', 'secret')].map(({ ipv4 }) => ipv4).sort();
-    assert.deepEqual(name?.addresses, own);
+    const asked = ['web', 'web.secret', 'web.mesh'].map((to) => ({ to, servers: 0 }));
+    const answers = await ask(lab, await enterTask(lab.host(1), 'web'), asked);
+    const onSecret = await virtualAddresses('web', 'secret');
+    assert.deepEqual(
+      answers.map(({ addresses }) => addresses),
+      [[virtual.ipv4], [onSecret.ipv4], []],
+    );
   });
 
   it('by SRV and PTR records', async () => {
@@ -169,9 +173,8 @@ describe('lab: how services are reached', () => {
     }
     const asked = ([4, 6] as const).map((family) => ({ to: 'web.1', family, servers: 0 }));
     for (const { addresses } of await ask(lab, probe, asked)) {
-      // For an address of its own container, the engine answers itself and adds the network to the name.
       const [own] = (await records(lab, probe, 'PTR', addresses[0] ?? '')) as string[];
-      assert.equal(own?.replace(/\.front$/, ''), nameOf(1), addresses.join());
+      assert.equal(own, `${nameOf(1)}.front`, addresses.join());
     }
   });
 
