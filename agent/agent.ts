@@ -29,12 +29,12 @@ import {
 } from './network/bridge/container-attachments.ts';
 import type { KernelRules } from './network/capability-probe.ts';
 import { DataPlane, type DataPlaneOptions } from './network/data-plane.ts';
-import { DirectQueries } from './network/dns/direct-queries.ts';
 import { DnsServer } from './network/dns/dns-server.ts';
 import { DnsSupervisor } from './network/dns/dns-supervisor.ts';
 import { HostResolver } from './network/dns/host-resolver.ts';
 import { TaskResolvers } from './network/dns/task-resolvers.ts';
 import { EndpointsWatch } from './network/endpoints-watch.ts';
+import { ContainerNamespaces } from './network/kernel/container-namespaces.ts';
 import type { Kernel } from './network/kernel/kernel.ts';
 import { ProxyDataPlane } from './network/proxy-data-plane.ts';
 import { Remotes } from './remotes.ts';
@@ -397,8 +397,8 @@ export class Agent {
       hasContainers: async (desired) =>
         (await within(this.#options.clock, stopTimeoutMs, holdsContainers(desired, addressesInUse))) ?? true,
     });
-    const direct = new DirectQueries(dataPlane.kernel, log);
-    networks.useDataPlane(plane, new TaskResolvers(dns, new HostResolver(clock), direct));
+    const namespaces = new ContainerNamespaces(dataPlane.kernel, log);
+    networks.useDataPlane(plane, new TaskResolvers(dns, new HostResolver(clock), namespaces), namespaces);
     this.#attachments = attachments;
     return plane;
   }

@@ -153,7 +153,7 @@ export function containerRequest(
     ...(spec.stop_signal ? { StopSignal: spec.stop_signal } : {}),
     ...(spec.healthcheck === undefined ? {} : { Healthcheck: healthcheck(spec.healthcheck) }),
     HostConfig: hostConfig(task, node, attachment, filled, files),
-    NetworkingConfig: { EndpointsConfig: endpoints(attachment, task) },
+    NetworkingConfig: { EndpointsConfig: endpoints(attachment) },
   };
   return {
     name: taskName(task),
@@ -285,19 +285,7 @@ function nameservers(attachment: Attachment, own: readonly string[]): readonly s
     : [...attachment.networks.flatMap((one) => one.nameservers).slice(0, 1), ...own];
 }
 
-/**
- * A UDP server answers from the address of its default route, and clients discard an answer that does not come from the
- * address that they asked. So the default route of a task with a published UDP port must be on the ingress network.
- */
-function needsDefaultRoute(task: WireTask, addresses: readonly string[]): boolean {
-  const ingress = task.networks?.find(({ network }) => network?.spec?.ingress);
-  return (
-    addresses.some((address) => ingress?.addresses?.includes(address)) &&
-    (task.endpoint?.ports ?? []).some((port) => port.protocol === 'UDP' && port.publish_mode !== 'HOST')
-  );
-}
-
-function endpoints(attachment: Attachment, task: WireTask): Record<string, unknown> {
+function endpoints(attachment: Attachment): Record<string, unknown> {
   if (attachment.kind === 'mode') return {};
   return Object.fromEntries(
     attachment.networks.map(({ name, addresses, aliases, driverOptions }) => {
@@ -308,8 +296,7 @@ function endpoints(attachment: Attachment, task: WireTask): Record<string, unkno
         ...(v4 === undefined ? {} : { IPv4Address: v4 }),
         ...(v6 === undefined ? {} : { IPv6Address: v6 }),
       };
-      const priority = needsDefaultRoute(task, addresses) ? { GwPriority: 1 } : {};
-      return [name, { IPAMConfig: ipam, Aliases: [...aliases], DriverOpts: driverOptions, ...priority }];
+      return [name, { IPAMConfig: ipam, Aliases: [...aliases], DriverOpts: driverOptions }];
     }),
   );
 }

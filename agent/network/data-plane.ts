@@ -26,6 +26,7 @@ import { deleteStaleUdpFlows } from './nftables/conntrack.ts';
 import type { KernelCounters } from './nftables/kernel-counters.ts';
 import { RuleSync } from './nftables/rule-sync.ts';
 import { type EncryptionKind, WireguardKeyring } from './overlay/wireguard-keys.ts';
+import { openFirewall } from './plan-executor.ts';
 import { reportedProblems, withDurations } from './problem-report.ts';
 import { ProgrammingLatency } from './programming-latency.ts';
 import { portKey } from './proxy/port-reservations.ts';
@@ -170,7 +171,7 @@ export class DataPlane {
     this.#dnsUpdated = this.#dns.setState(this.#desired);
     // Bridges of the previous process still exist, so DNS queries are answered before anything else. The
     // first reconciliation reports addresses that can't be opened yet.
-    await this.#dns.listen(this.#desired);
+    await Promise.all([this.#dns.listen(this.#desired), openFirewall(this.#options.kernel, this.#desired)]);
     this.#schedule(0);
   }
 

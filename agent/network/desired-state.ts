@@ -96,6 +96,8 @@ export interface ReadyNetwork {
   readonly name: string;
   /** Addresses of this node's DNS server on it. */
   readonly nameservers: readonly string[];
+  /** This node's own addresses on it, in CIDR form. */
+  readonly gateways: readonly string[];
 }
 
 export interface DesiredDataPlane {

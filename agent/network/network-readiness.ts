@@ -30,11 +30,6 @@ export interface Problem {
   readonly blocksTasks?: boolean;
 }
 
-interface Settled extends ReadyNetwork {
-  /** This node's addresses on it when it was created. */
-  readonly gateways: readonly string[];
-}
-
 interface Waiting {
   readonly resolve: (ready: ReadyNetwork) => void;
   readonly reject: (error: ShoalError) => void;
@@ -45,7 +40,7 @@ export class NetworkReadiness {
   readonly #clock: Clock;
   readonly #reasonOf: (id: string) => ShoalError;
   readonly #waiting = new Map<string, Set<Waiting>>();
-  readonly #ready = new Map<string, Settled>();
+  readonly #ready = new Map<string, ReadyNetwork>();
   readonly #desired: (id: string) => DesiredNetwork | undefined;
 
   /**
@@ -121,8 +116,7 @@ export class NetworkReadiness {
     const ready = this.#ready.get(id);
     const desired = this.#desired(id);
     if (ready === undefined || desired === undefined) return undefined;
-    const { gateways, ...network } = ready;
-    return gateways.join() === desired.gateways.join() ? network : undefined;
+    return ready.gateways.join() === desired.gateways.join() ? ready : undefined;
   }
 
   /** No network is ready until a reconciliation has found it working again. */

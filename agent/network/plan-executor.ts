@@ -10,7 +10,7 @@ import { listRuleset } from './nftables/rule-sync.ts';
 import { parseLinks } from './overlay/vxlan-links.ts';
 import { parseTunnels } from './overlay/wireguard.ts';
 import type { WireguardKeyring } from './overlay/wireguard-keys.ts';
-import { type ActualDataPlane, type Operation, settingPaths } from './reconcile-plan.ts';
+import { type ActualDataPlane, type Operation, planFirewalls, settingPaths } from './reconcile-plan.ts';
 
 /** The actual state. `prior`: the host's settings before the data plane changed them. */
 export async function readActual(
@@ -56,6 +56,15 @@ export async function readActualWithoutRules(
       ...(ipv6 === undefined ? {} : { ipv6 }),
     },
   };
+}
+
+/**
+ * Lets DNS queries pass the host's firewall. After an upgrade this must come before the rules that send them to another
+ * port. A failure is left to the next reconciliation.
+ */
+export async function openFirewall(kernel: Kernel, desired: DesiredDataPlane): Promise<void> {
+  const ipv4 = desired.networks.length === 0 ? undefined : await listFirewall(kernel, 'iptables');
+  if (ipv4 !== undefined) await executePlan(kernel, planFirewalls(desired, { ipv4 })).catch(() => {});
 }
 
 /** Undefined without the program: then the host has no iptables rules that could block packets. */

@@ -206,13 +206,19 @@ export function planWithoutRules(
     [...prior, ...wanted].filter(([path, value]) => (actual.settings.get(path) ?? value) !== value),
   );
   if (settings.size > 0) operations.push({ kind: 'settings', settings });
-  for (const family of ['ipv4', 'ipv6'] as const) {
-    const listing = actual.firewalls[family];
-    if (listing === undefined) continue;
-    const commands = firewallCommands(listing, desired, family);
-    if (commands.length > 0) operations.push({ kind: 'firewall', family, commands });
-  }
-  return operations;
+  return [...operations, ...planFirewalls(desired, actual.firewalls)];
+}
+
+/** The part of a plan that changes iptables. */
+export function planFirewalls(
+  desired: DesiredDataPlane,
+  firewalls: ActualDataPlane['firewalls'],
+): Operation[] {
+  return (['ipv4', 'ipv6'] as const).flatMap((family) => {
+    const listing = firewalls[family];
+    const commands = listing === undefined ? [] : firewallCommands(listing, desired, family);
+    return commands.length === 0 ? [] : [{ kind: 'firewall', family, commands }];
+  });
 }
 
 /** An operation as lines for users. */

@@ -26,7 +26,7 @@ export interface AttachmentsOptions {
   readonly random: Random;
   readonly log: Log;
   /** The network on this node, once it is ready. Errors: 'unavailable'. */
-  readonly ready: (networkId: string) => Promise<ReadyNetwork>;
+  readonly ready: (networkId: string) => Promise<Omit<ReadyNetwork, 'gateways'>>;
   /** The list of requests has changed. */
   readonly onChange: () => void;
   /** Addresses that the engine's containers have, or get again when they start, without prefix. */
@@ -37,7 +37,7 @@ export interface AttachmentsOptions {
 }
 
 /** A network for one container. */
-export interface ContainerNetwork extends ReadyNetwork {
+export interface ContainerNetwork extends Omit<ReadyNetwork, 'gateways'> {
   /** CIDR form. */
   readonly addresses: readonly string[];
   /** To be called when the container exists: it has the addresses until it is removed. Resolves when it can look up names. */

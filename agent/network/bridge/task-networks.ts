@@ -13,6 +13,7 @@ import type { ContainerState, Engine, EngineNetworkRequest } from '../../engine/
 import type { WireNetwork, WireTask } from '../../message-conversion.ts';
 import type { DesiredNetwork, ReadyNetwork } from '../desired-state.ts';
 import type { TaskResolvers } from '../dns/task-resolvers.ts';
+import type { ContainerNamespaces } from '../kernel/container-namespaces.ts';
 import {
   attachedNetwork,
   bridgesOf,
@@ -30,6 +31,7 @@ import {
   unusedNetworks,
   wantedAttachment,
 } from './bridge-plan.ts';
+import { udpReplyCommands } from './udp-replies.ts';
 
 /**
  * A network is kept for this time after its last task: the next task of the service often follows within
@@ -68,6 +70,9 @@ export class TaskNetworks {
   /** Task id → ids of the cluster networks it uses. */
   readonly #uses = new Map<string, readonly string[]>();
   #resolvers: TaskResolvers | undefined;
+  #namespaces: ContainerNamespaces | undefined;
+  /** By task id, the commands to run in the task's network namespace when its container has started. */
+  readonly #replyCommands = new Map<string, readonly string[]>();
   readonly #cache = new Map<string, CachedNetwork>();
   readonly #creating = new Map<string, Promise<string>>();
   #pruneTimer: Timer | undefined;
@@ -84,7 +89,12 @@ export class TaskNetworks {
   }
 
   /** From now on `dataPlane` provides the networks between hosts, and `resolvers` their names. */
-  useDataPlane(dataPlane: OverlayNetworks, resolvers?: TaskResolvers): void {
+  useDataPlane(
+    dataPlane: OverlayNetworks,
+    resolvers?: TaskResolvers,
+    namespaces?: ContainerNamespaces,
+  ): void {
+    this.#namespaces = namespaces;
     this.#resolvers = resolvers;
     this.#dataPlane = dataPlane;
   }
@@ -107,10 +117,10 @@ export class TaskNetworks {
       wanted.attachments.map(async (attachment) => {
         const network = attachment.network!;
         if (this.#dataPlane !== undefined && isOverlay(network)) {
-          return overlayAttachment(
-            attachment,
-            await this.#dataPlane.network(network.id ?? '', task.service_id),
-          );
+          const ready = await this.#dataPlane.network(network.id ?? '', task.service_id);
+          if (network.spec?.ingress)
+            this.#replyCommands.set(task.id ?? '', udpReplyCommands(task, ready.gateways));
+          return overlayAttachment(attachment, ready);
         }
         const name = isClusterNetwork(network)
           ? await this.#ensure(network)
@@ -132,6 +142,10 @@ export class TaskNetworks {
   /** To be called with each state of the task's container. */
   onContainer(task: WireTask, container: ContainerState): void {
     this.#resolvers?.onContainer(task, container);
+    if (container.phase !== 'running') return;
+    const commands = this.#replyCommands.get(task.id ?? '') ?? [];
+    this.#replyCommands.delete(task.id ?? '');
+    if (commands.length > 0) this.#namespaces?.run(container.pid, commands);
   }
 
   /** Records that the task's container is gone. */
@@ -139,6 +153,7 @@ export class TaskNetworks {
     const used = this.#uses.get(taskId);
     this.#uses.delete(taskId);
     this.#resolvers?.remove(taskId);
+    this.#replyCommands.delete(taskId);
     if (used !== undefined && used.length > 0) this.pruneSoon();
   }
 

@@ -8,7 +8,8 @@ import { isDeepStrictEqual } from 'node:util';
 import type { AttachedNetwork, OwnResolvConf } from '../../engine/container-spec.ts';
 import type { ContainerState } from '../../engine/engine.ts';
 import type { WireTask } from '../../message-conversion.ts';
-import type { DirectPath, DirectQueries } from './direct-queries.ts';
+import type { ContainerNamespaces } from '../kernel/container-namespaces.ts';
+import { disableDirectQueries, enableDirectQueries } from './direct-queries.ts';
 import type { DnsResponder } from './dns-server.ts';
 import type { LocalContainer } from './dns-zone.ts';
 import type { HostResolver } from './host-resolver.ts';
@@ -19,10 +20,10 @@ const shortIdLength = 12;
 export class TaskResolvers {
   readonly #dns: Pick<DnsResponder, 'setContainers'>;
   readonly #host: Pick<HostResolver, 'settings'>;
-  readonly #direct: Pick<DirectQueries, 'enable' | 'disable'>;
+  readonly #namespaces: Pick<ContainerNamespaces, 'run'>;
   readonly #containers = new Map<string, LocalContainer>();
-  /** By task id, until its container runs. Containers that an earlier process started are left as they are. */
-  readonly #directPaths = new Map<string, DirectPath>();
+  /** Their commands by task id, until its container runs. Containers that an earlier process started are left as they are. */
+  readonly #directPaths = new Map<string, readonly string[]>();
   /** The next list for the DNS server, until it is sent. */
   #next: Promise<void> | undefined;
   #last: Promise<void> = Promise.resolve();
@@ -30,11 +31,11 @@ export class TaskResolvers {
   constructor(
     dns: Pick<DnsResponder, 'setContainers'>,
     host: Pick<HostResolver, 'settings'>,
-    direct: Pick<DirectQueries, 'enable' | 'disable'>,
+    namespaces: Pick<ContainerNamespaces, 'run'>,
   ) {
     this.#dns = dns;
     this.#host = host;
-    this.#direct = direct;
+    this.#namespaces = namespaces;
   }
 
   /** To be called before the task's container is created. Resolves when the DNS server knows the task. */
@@ -56,7 +57,7 @@ export class TaskResolvers {
     if (network.count > (task.networks?.length ?? 0)) this.#disableDirectPath(task, pid);
     // The firewall of a container may allow queries to the engine's resolver and nothing else.
     else if (path !== undefined && !network.isAdmin)
-      void this.#last.then(() => this.#direct.enable(pid, path));
+      void this.#last.then(() => this.#namespaces.run(pid, path));
   }
 
   remove(taskId: string): void {
@@ -66,7 +67,8 @@ export class TaskResolvers {
 
   #disableDirectPath(task: WireTask, pid: number): void {
     const source = ipv4Of(task.networks?.[0]?.addresses);
-    if (source !== undefined) void this.#last.then(() => this.#direct.disable(pid, source));
+    if (source !== undefined)
+      void this.#last.then(() => this.#namespaces.run(pid, disableDirectQueries(source)));
   }
 
   #set(task: WireTask, state?: ContainerState): Promise<void> {
@@ -118,13 +120,15 @@ function localContainerOf(task: WireTask, state: ContainerState | undefined): Lo
  * Undefined when the task needs the engine's resolver: for the names of a network of the engine, or to ask the service's
  * own servers from within the container.
  */
-function directPathOf(task: WireTask, networks: readonly AttachedNetwork[]): DirectPath | undefined {
+function directPathOf(task: WireTask, networks: readonly AttachedNetwork[]): string[] | undefined {
   const needsEngine =
     networks.some(({ nameservers }) => nameservers.length === 0) ||
     task.spec?.container?.dns_config?.nameservers?.length;
   const source = ipv4Of(networks[0]?.addresses);
   const server = networks[0]?.nameservers[0];
-  return needsEngine || source === undefined || server === undefined ? undefined : { source, server };
+  return needsEngine || source === undefined || server === undefined
+    ? undefined
+    : enableDirectQueries(source, server);
 }
 
 function ipv4Of(addresses: readonly string[] = []): string | undefined {

@@ -130,7 +130,11 @@ describe('a data plane', function () {
   it('creates a network, reports it, and then has nothing left to do', async () => {
     const ready = plane.network('net');
     plane.follow(whole(1, web(['10.60.1.11', '10.60.1.12'])));
-    assert.deepEqual(await ready, { name: 'front', nameservers: ['127.0.0.77'] });
+    assert.deepEqual(await ready, {
+      name: 'front',
+      nameservers: ['127.0.0.77'],
+      gateways: ['127.0.0.77/24'],
+    });
     await confirmed(1);
     await settled();
     assert.match(await rulesOf('vip4_4097_web'), /10\.60\.1\.11.*10\.60\.1\.12/);

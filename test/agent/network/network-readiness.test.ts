@@ -28,7 +28,11 @@ describe('networks that tasks wait for', () => {
   });
 
   it('are returned in their present state once they are ready', async () => {
-    assert.deepEqual(await ready.wait(first.id), { name: 'net', nameservers: ['10.60.1.12'] });
+    assert.deepEqual(await ready.wait(first.id), {
+      name: 'net',
+      nameservers: ['10.60.1.12'],
+      gateways: ['10.60.1.12/24', 'fd66::c/64'],
+    });
   });
 
   it('that were removed and created again are awaited, because this node has another DNS address there', async () => {
@@ -38,7 +42,11 @@ describe('networks that tasks wait for', () => {
     // A reconciliation of the previous state ends in between.
     ready.settle(before, names, bridges);
     ready.settle(wanted, names, bridges);
-    assert.deepEqual(await waiting, { name: 'net', nameservers: ['10.60.1.26'] });
+    assert.deepEqual(await waiting, {
+      name: 'net',
+      nameservers: ['10.60.1.26'],
+      gateways: ['10.60.1.26/24', 'fd66::1a/64'],
+    });
   });
 
   it('that were removed are not ready any more, even before the next reconciliation', async () => {

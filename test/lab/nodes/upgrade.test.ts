@@ -43,8 +43,6 @@ describe('lab: an upgrade from the previous release', function () {
   let folder: string | undefined;
   let previous: string;
   let managers: LabHost[];
-  /** The look-ups that had failed when a host's DNS process was replaced. One that is under way at that moment may fail. */
-  const failedAtChange = new Map<LabHost, string>();
 
   before(async function () {
     const missing = labMissing();
@@ -118,7 +116,6 @@ describe('lab: an upgrade from the previous release', function () {
       const { stdout } = await host.exec('sh', '-c', 'grep -l "shoal-name[s]" /proc/[0-9]*/cmdline || true');
       return stdout.trim().split('\n').length === 1;
     });
-    failedAtChange.set(host, (await host.engine('logs', await containerOf(host, 'early'))).stderr);
     return (await leading()).release;
   }
 
@@ -167,8 +164,7 @@ describe('lab: an upgrade from the previous release', function () {
       return made.filter((name) => !known.has(name));
     };
     const failed = (logs: Output[]) => logs.map(({ stderr }) => stderr);
-    const expected = () =>
-      lab.hosts.map((host, index) => failedAtChange.get(host) ?? lookUpsBefore[index]!.stderr);
+    const expected = failed(lookUpsBefore);
     let results: LoadResult[];
     let last = managers[0]!;
     try {
@@ -187,7 +183,7 @@ describe('lab: an upgrade from the previous release', function () {
       await create(last, 'late', ...lookingUp);
       await waitForRunning(last, 'late', lab.hosts.length);
       await reachesWeb('late');
-      assert.deepEqual(failed(await lookUps('early')), expected());
+      assert.deepEqual(failed(await lookUps('early')), expected);
       // The way back, to a log that this release wrote, under a leader of this release.
       const { requestPem } = await makeRequest();
       await clientOf(last).post('/users/create', { Name: 'ci', Role: 'view', Request: requestPem });
@@ -213,7 +209,7 @@ describe('lab: an upgrade from the previous release', function () {
     const lookUpsAfter = await lookUps('early');
     // Going back makes some look-ups on that host fail, as docs/upgrade.md says.
     const ofOthers = (failures: string[]) => failures.filter((_, index) => lab.hosts[index] !== last);
-    assert.deepEqual(ofOthers(failed(lookUpsAfter)), ofOthers(expected()));
+    assert.deepEqual(ofOthers(failed(lookUpsAfter)), ofOthers(expected));
     for (const [index, { stdout }] of lookUpsAfter.entries())
       assert.ok(stdout.length > lookUpsBefore[index]!.stdout.length, 'the look-ups went on');
     for (const { failures, succeeded } of results) {

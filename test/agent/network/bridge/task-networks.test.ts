@@ -172,7 +172,7 @@ describe('networks', () => {
       const networks = new TaskNetworks(engine, clock, silentLog);
       let mended = 0;
       networks.useDataPlane({
-        network: async () => ({ name: 'front', nameservers: [] }),
+        network: async () => ({ name: 'front', nameservers: [], gateways: [] }),
         onMissingNetwork: () => {},
         restoreEngineChains: async (heard) => {
           assert.equal(heard, words);
@@ -229,7 +229,7 @@ describe('a task that is stopped', () => {
     engine.inspect = async (id) => ({ ...(await inspect(id)), health });
     const networks = new TaskNetworks(engine, clock, silentLog);
     networks.useDataPlane({
-      network: async () => ({ name: 'front', nameservers: [] }),
+      network: async () => ({ name: 'front', nameservers: [], gateways: [] }),
       onMissingNetwork: () => {},
       restoreEngineChains: async () => false,
       waitForEmptyBacklog: async (pid) => {

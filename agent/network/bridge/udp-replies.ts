@@ -1,0 +1,35 @@
+/**
+ * The commands that route a task's replies from its published UDP ports over the ingress network. Pure. A UDP server
+ * replies from the address of its default route, which may be on another network, and clients discard a reply that does
+ * not come from the address that they asked. Engines before 28 can't be told which network has the default route.
+ */
+import type { WireTask } from '../../message-conversion.ts';
+import { isIpv6 } from '../desired-state.ts';
+
+const table = 5700;
+
+/** `gateways`: this node's addresses on the ingress network. None for a task that needs no such routes. */
+export function udpReplyCommands(
+  { networks = [], endpoint }: WireTask,
+  gateways: readonly string[],
+): string[] {
+  const ports = (endpoint?.ports ?? []).filter(
+    (port) => port.protocol === 'UDP' && port.publish_mode !== 'HOST',
+  );
+  if (networks.length < 2 || ports.length === 0) return [];
+  const addresses = networks.find(({ network }) => network?.spec?.ingress)?.addresses ?? [];
+  const bare = (address: string) => address.replace(/\/\d+$/, '');
+  return addresses.flatMap((address) => {
+    const gateway = gateways.find((one) => isIpv6(one) === isIpv6(address));
+    if (gateway === undefined) return [];
+    const ip = isIpv6(address) ? 'ip -6' : 'ip';
+    return [
+      `${ip} route add default via ${bare(gateway)} src ${bare(address)} table ${table}`,
+      // Replies to containers of the task's other networks keep their routes.
+      `${ip} rule add priority ${table} lookup main suppress_prefixlength 0`,
+      ...[...new Set(ports.map((port) => port.target_port))].map(
+        (port) => `${ip} rule add priority ${table + 1} ipproto 17 sport ${port} lookup ${table}`,
+      ),
+    ];
+  });
+}
