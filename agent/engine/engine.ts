@@ -23,7 +23,8 @@ export interface ContainerRequest {
 }
 
 export type ContainerPhase = 'created' | 'running' | 'exited' | 'dead';
-export type Health = 'none' | 'starting' | 'healthy' | 'unhealthy';
+/** `ended`: the container has ended, and its health check had not failed before. */
+export type Health = 'none' | 'starting' | 'healthy' | 'unhealthy' | 'ended';
 
 export interface ContainerHealthCheck {
   readonly command: readonly string[];

@@ -16,6 +16,7 @@ export interface HealthConfig {
   readonly Healthcheck?: {
     readonly Test?: readonly string[] | null;
     readonly Timeout?: number;
+    readonly Retries?: number;
     readonly StartInterval?: number;
   } | null;
   readonly Shell?: readonly string[] | null;

@@ -113,6 +113,11 @@ function whileStarting(status: AgentStatus, container: ContainerView): Action {
 
 function whileRunning(status: AgentStatus, container: ContainerView): Action {
   if (typeof container !== 'object') return container === 'unknown' ? rest : containerRemoved(status);
+  // A server exits with 0 when its engine or host shuts down. It must be replaced under the policy on-failure too.
+  if (container.health === 'ended' && container.exitCode === 0) {
+    const err = 'task: exit (0): its container was stopped, or its program ended';
+    return { kind: 'advance', state: 'failed', message: 'started', err };
+  }
   if (container.phase !== 'running') return ended(container);
   return container.health === 'unhealthy' ? { kind: 'stop' } : rest;
 }

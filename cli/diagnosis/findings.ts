@@ -9,6 +9,7 @@ import {
   engineDiskLabel,
   engineIdLabel,
   engineUnavailableLabel,
+  nodeLeftMessage,
 } from '../../proto/objects/node-labels.ts';
 import type { Service } from '../../proto/objects/objects.ts';
 import { type AgentCapability, hasCapability } from '../../proto/options/agent-capabilities.ts';
@@ -125,6 +126,13 @@ function nodeFindings(node: ExaminedNode, isMeasured: boolean): Finding[] {
   const add = (what: string | undefined, remedy: string): void => {
     if (what !== undefined && what !== '') findings.push({ where, what, remedy });
   };
+  if (Status.State === 'down' && Status.Message === nodeLeftMessage) {
+    add(nodeLeftMessage, `shoal node rm ${where}`);
+    return findings;
+  }
+  if (Status.RestartingUntil !== undefined) {
+    add(Status.Message, `if it does not come back, on ${where}: systemctl status shoald`);
+  }
   if (Status.State === 'down') {
     add(
       `it is down${Status.Message ? `: ${Status.Message}` : ''}`,

@@ -5,6 +5,7 @@
  * runs on the leader only.
  */
 import type { NodeId } from '../../proto/objects/ids.ts';
+import { nodeLeftMessage } from '../../proto/objects/node-labels.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, type Timer } from '../../proto/runtime/runtime.ts';
@@ -71,7 +72,7 @@ export class NodeRestarts {
     const { store, propose, dispatcher, clock, log } = this.#options;
     const graceMs = hostStops ? 0 : restartGraceMsOf(store.cluster()?.Spec);
     if (!hostStops && graceMs === 0) return 0;
-    const Message = leaves ? 'it has left the swarm' : 'its host shuts down';
+    const Message = leaves ? nodeLeftMessage : 'its host shuts down';
     await dispatcher.leave(nodeId, sessionId, () => {
       const Addr = store.get('node', nodeId)?.Status.Addr ?? '';
       const Status = hostStops

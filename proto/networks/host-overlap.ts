@@ -3,7 +3,7 @@
  * subnet into the host's routing table, so the host no longer reaches other machines with such an address.
  */
 
-import type { HostNetwork } from '../objects/host-networks.ts';
+import { engineBridge, type HostNetwork } from '../objects/host-networks.ts';
 import { contains, hostOf, overlaps, parseAddress, parseSubnet, type Subnet } from '../syntax/ip-address.ts';
 
 /** Another node that the host must reach. */
@@ -14,7 +14,8 @@ export interface ReachedNode {
 
 /**
  * - `cuts-off`: the host loses its own LAN, its default gateway or a manager.
- * - `conflicts`: the host loses a resolver, a router, a peer or a part of its LAN, or shares an address with the subnet.
+ * - `conflicts`: the host loses a resolver, a router, a peer or a part of its LAN, shares an address with the subnet, or its
+ *   engine would reject the subnet.
  * - `hides`: the host loses a part of a routed network, or of a LAN that is too wide to be full.
  */
 const harms = ['cuts-off', 'conflicts', 'hides'] as const;
@@ -57,6 +58,9 @@ export function overlapWithHost(
   };
   const found = touched.flatMap(({ Kind, Address, Device, range }): Overlap[] => {
     const on = Device ? ` on ${Device}` : '';
+    if (Kind === 'route' && engineBridge.test(Device ?? '')) {
+      return [{ harm: 'conflicts', what: `overlaps a network of the host's engine (${Address}${on})` }];
+    }
     if (Kind === 'route') {
       return isWide(range) ? [] : [{ harm: 'hides', what: `overlaps the host's route to ${Address}${on}` }];
     }

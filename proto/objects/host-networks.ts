@@ -11,6 +11,9 @@ export interface HostNetwork {
   readonly Device?: string;
 }
 
+/** The names of the engine's own bridges, which a node reports as routes. */
+export const engineBridge = /^(?:docker0|docker_gwbridge|br-[0-9a-f]{12})$/;
+
 /** How many of them a node reports and managers store. */
 export const maxHostNetworks = 64;
 

@@ -3,6 +3,7 @@ import type { ContainerState } from '../engine.ts';
 import { type HealthConfig, healthCheckOf } from '../health-check.ts';
 
 const healthOutputLength = 300;
+const defaultRetries = 3;
 
 export interface InspectAnswer {
   Id: string;
@@ -21,7 +22,11 @@ export interface InspectAnswer {
     ExitCode: number;
     OOMKilled?: boolean;
     Error?: string;
-    Health?: { Status?: string; Log?: { ExitCode: number; Output: string }[] | null } | null;
+    Health?: {
+      Status?: string;
+      FailingStreak?: number;
+      Log?: { ExitCode: number; Output: string }[] | null;
+    } | null;
   };
   NetworkSettings?: {
     Networks?: Record<string, unknown> | null;
@@ -43,7 +48,6 @@ const phaseOfStatus: Readonly<Record<string, ContainerState['phase']>> = {
 
 export function stateOf(answer: InspectAnswer): ContainerState {
   const { State } = answer;
-  const health = State.Health?.Status;
   const lastCheck = State.Health?.Log?.at(-1);
   const healthCheck = healthCheckOf(answer.Config);
   return {
@@ -55,7 +59,7 @@ export function stateOf(answer: InspectAnswer): ContainerState {
     exitCode: State.ExitCode,
     oomKilled: State.OOMKilled === true,
     error: State.Error ?? '',
-    health: health === 'starting' || health === 'healthy' || health === 'unhealthy' ? health : 'none',
+    health: healthOf(answer),
     healthOutput:
       lastCheck === undefined || lastCheck.ExitCode === 0
         ? ''
@@ -64,6 +68,14 @@ export function stateOf(answer: InspectAnswer): ContainerState {
     network: networkOf(answer),
     ports: portsOf(answer.NetworkSettings?.Ports ?? {}),
   };
+}
+
+function healthOf({ State, Config }: InspectAnswer): ContainerState['health'] {
+  const { Status, FailingStreak = 0 } = State.Health ?? {};
+  if (Status !== 'unhealthy') return Status === 'starting' || Status === 'healthy' ? Status : 'none';
+  // The engine calls every container with a health check unhealthy once it has ended.
+  const hasFailed = FailingStreak >= (Config.Healthcheck?.Retries || defaultRetries);
+  return hasFailed || phaseOfStatus[State.Status] === 'running' ? 'unhealthy' : 'ended';
 }
 
 function networkOf({

@@ -21,8 +21,8 @@ export type SupervisorMessage =
       readonly of: ContainerKind;
       readonly containers: readonly LocalContainer[];
     }
-  /** Listen on the addresses of the state; `done` lists those that can't be opened. */
-  | { readonly kind: 'listen'; readonly id: number }
+  /** Listen on the addresses of these networks, whose bridges should exist; `done` lists those that can't be opened. */
+  | { readonly kind: 'listen'; readonly id: number; readonly networks: DesiredDataPlane['networks'] }
   /** Close everything and exit; the connection closes when that is done. */
   | { readonly kind: 'end' };
 

@@ -88,7 +88,7 @@ export class DnsProcess {
         await this.#dns.setContainers(message.of, message.containers);
         break;
       case 'listen':
-        problems = await this.#dns.listen(this.#desired);
+        problems = await this.#dns.listen({ ...this.#desired, networks: message.networks });
         break;
       case 'end':
         this.#end();

@@ -78,18 +78,23 @@ export class DnsSupervisor implements DnsResponder {
         this.#opening = undefined;
       });
       const link = await this.#opening;
-      const problems = await this.#listen(link);
+      const problems = await this.#listen(link, desired);
       if (problems.length === 0 || this.#predecessors.length === 0) return problems;
       // A predecessor listens on the same port.
       await this.#endPredecessors();
-      return await this.#listen(link);
+      return await this.#listen(link, desired);
     } catch (error) {
       return [`DNS queries are not answered: ${messageOf(error)}`];
     }
   }
 
-  async #listen(link: Link): Promise<readonly string[]> {
-    const problems = await within(this.#options.clock, listenTimeoutMs, link.ask({ kind: 'listen' }));
+  async #listen(link: Link, desired: DesiredDataPlane): Promise<readonly string[]> {
+    const networks = desired.networks.map((network) => ({ ...network, peers: [], containers: [] }));
+    const problems = await within(
+      this.#options.clock,
+      listenTimeoutMs,
+      link.ask({ kind: 'listen', networks }),
+    );
     return problems ?? ['DNS queries may not be answered: the DNS process is busy'];
   }
 

@@ -3,7 +3,12 @@
  * the entries that a node reports, without the data plane's own interfaces, and the state of its bridges.
  */
 import { rangeOf } from '../../../proto/networks/host-overlap.ts';
-import { type HostNetwork, hostNetworkKinds, maxHostNetworks } from '../../../proto/objects/host-networks.ts';
+import {
+  engineBridge,
+  type HostNetwork,
+  hostNetworkKinds,
+  maxHostNetworks,
+} from '../../../proto/objects/host-networks.ts';
 import type { Kernel } from '../kernel/kernel.ts';
 
 /** The alias of a bridge whose addresses were removed because its subnet is refused. */
@@ -26,8 +31,6 @@ const script = [
 ].join(`\necho; echo ${separator}\n`);
 
 const ownInterface = /^(?:shoal|vx|shwg)\d+$/;
-/** The engine itself refuses a network that overlaps one of its bridges, so these only count as routes. */
-const engineBridge = /^(?:docker0|docker_gwbridge|br-[0-9a-f]{12})$/;
 const localScope = /^(?:127\.|169\.254\.|0\.0\.0\.0|::1?$|fe80:)/i;
 /** VPN clients replace the default route by two routes of one bit each. */
 const widestRouteBits = 8;

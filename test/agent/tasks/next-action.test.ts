@@ -105,6 +105,27 @@ describe('transition', () => {
       advance('complete', 'finished'),
     ],
     [
+      'crashed while healthy',
+      'running',
+      'running',
+      exited(3, { health: 'ended' }),
+      advance('failed', 'started', 'task: non-zero exit (3)'),
+    ],
+    [
+      'finished before its first check',
+      'starting',
+      'running',
+      exited(0, { health: 'ended' }),
+      advance('complete', 'finished'),
+    ],
+    [
+      'stopped while healthy',
+      'running',
+      'running',
+      exited(0, { health: 'ended' }),
+      advance('failed', 'started', 'task: exit (0): its container was stopped, or its program ended'),
+    ],
+    [
       'unhealthy, with the last output',
       'running',
       'running',

@@ -81,6 +81,22 @@ describe('shoal doctor', () => {
         (one) => ({ ...one, Status: { ...one.Status, State: 'down' } }),
         /^w1: it is down → .*shoal node rm w1$/s,
       ],
+      [
+        (one) => ({ ...one, Status: { ...one.Status, State: 'down', Message: 'it has left the swarm' } }),
+        /^w1: it has left the swarm → shoal node rm w1$/,
+      ],
+      [
+        (one) => ({
+          ...one,
+          Status: {
+            ...one.Status,
+            State: 'disconnected',
+            Message: 'its daemon restarts',
+            RestartingUntil: '',
+          },
+        }),
+        /^w1: its daemon restarts → .* systemctl status shoald$/,
+      ],
       [(one) => ({ ...one, ClockAheadMs: -90_000 }), /clock is 1m30s behind the leader’s → timedatectl/],
       [
         withLabel('shoal.engine.unavailable', 'ECONNREFUSED'),

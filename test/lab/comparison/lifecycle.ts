@@ -224,6 +224,16 @@ const endings: Record<string, string[]> = {
     'busybox:lab',
     'true',
   ],
+  'crash with a health check': [
+    '--health-cmd',
+    'true',
+    '--health-interval',
+    '1s',
+    'busybox:lab',
+    'sh',
+    '-c',
+    'sleep 5; exit 3',
+  ],
   'failing health check': [
     '--init',
     '--health-cmd',

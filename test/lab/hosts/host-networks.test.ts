@@ -110,6 +110,10 @@ describe('lab: the networks of hosts', function () {
       overlay('lan', '--subnet', '10.0.1.0/24'),
       /subnet 10\.0\.1\.0\/24 of network lan overlaps the host's LAN \(10\.0\.0\.1\d\/16 on eth0\)/,
     );
+    await assert.rejects(
+      overlay('engine', '--subnet', '172.17.0.0/24'),
+      /overlaps a network of the host's engine .* on docker0/,
+    );
   });
 
   it('make a node refuse a network that overlaps them, until the overlap ends', async () => {
