@@ -192,7 +192,9 @@ export function engineCompliance(make: () => Promise<EngineUnderTest>): void {
     await it_.until(engine.stop(id, 0));
     await it_.until(engine.remove(id));
     await it_.waitFor(() => actions().includes('destroy'));
-    assert.deepEqual(actions(), ['start', 'die', 'destroy']);
+    // An engine that can tell containers' addresses also reports that it connects them to their networks.
+    const connects = engine.addressesInUse === undefined ? [] : ['connect'];
+    assert.deepEqual(actions(), [...connects, 'start', 'die', 'destroy']);
     abort.abort();
     const count = events.length;
     await it_.until(engine.start(await made()));
