@@ -10,6 +10,7 @@ import type { Attachment } from '../../../proto/generated/shoal/v1/Attachment.ts
 import type { AttachmentRequest } from '../../../proto/generated/shoal/v1/AttachmentRequest.ts';
 import { isErrorCode, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log, Random, Timer } from '../../../proto/runtime/runtime.ts';
+import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import type { AddressedContainer } from '../../engine/engine.ts';
 import { type DesiredDataPlane, isIpv6, type ReadyNetwork } from '../desired-state.ts';
 import type { LocalContainer } from '../dns/dns-zone.ts';
@@ -173,7 +174,7 @@ export class AttachmentRequests {
     try {
       const used = await addressesInUse();
       for (const [id, pending] of this.#pending) {
-        if (pending.addresses.some((address) => used.has(withoutPrefix(address)))) {
+        if (pending.addresses.some((address) => used.has(hostOf(address)))) {
           pending.isSeen = true;
         } else if (pending.isSeen || clock.monotonicMs() - pending.sinceMs > creationTimeoutMs) {
           this.#release(id);
@@ -214,9 +215,7 @@ export class AttachmentRequests {
   async #updateNames(): Promise<void> {
     const { containersAt, onContainers, onChange } = this.#options;
     const pendingAt = new Map(
-      [...this.#pending.values()].flatMap((one) =>
-        one.addresses.map((at) => [withoutPrefix(at), one] as const),
-      ),
+      [...this.#pending.values()].flatMap((one) => one.addresses.map((at) => [hostOf(at), one] as const)),
     );
     const found = pendingAt.size === 0 ? [] : await containersAt(new Set(pendingAt.keys()));
     const containers: LocalContainer[] = [];
@@ -227,7 +226,7 @@ export class AttachmentRequests {
         if (pending === undefined) continue;
         const names = new Set([name, ...endpoint.aliases, id.slice(0, shortIdLength), hostname || name]);
         pending.request = { ...pending.request, names: [...names] };
-        addresses[pending.networkId] = pending.addresses.map(withoutPrefix);
+        addresses[pending.networkId] = pending.addresses.map(hostOf);
       }
       containers.push({ addresses, nameservers });
     }
@@ -260,10 +259,6 @@ export async function holdsContainers(
   } catch {
     return true;
   }
-}
-
-function withoutPrefix(address: string): string {
-  return address.replace(/\/\d+$/, '');
 }
 
 function familyOf(address: string): 'ipv4' | 'ipv6' {

@@ -3,6 +3,7 @@
  * replies from the address of its default route, which may be on another network, and clients discard a reply that does
  * not come from the address that they asked. Engines before 28 can't be told which network has the default route.
  */
+import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import type { WireTask } from '../../message-conversion.ts';
 import { isIpv6 } from '../desired-state.ts';
 
@@ -18,13 +19,12 @@ export function udpReplyCommands(
   );
   if (networks.length < 2 || ports.length === 0) return [];
   const addresses = networks.find(({ network }) => network?.spec?.ingress)?.addresses ?? [];
-  const bare = (address: string) => address.replace(/\/\d+$/, '');
   return addresses.flatMap((address) => {
     const gateway = gateways.find((one) => isIpv6(one) === isIpv6(address));
     if (gateway === undefined) return [];
     const ip = isIpv6(address) ? 'ip -6' : 'ip';
     return [
-      `${ip} route add default via ${bare(gateway)} src ${bare(address)} table ${table}`,
+      `${ip} route add default via ${hostOf(gateway)} src ${hostOf(address)} table ${table}`,
       // Replies to containers of the task's other networks keep their routes.
       `${ip} rule add priority ${table} lookup main suppress_prefixlength 0`,
       ...[...new Set(ports.map((port) => port.target_port))].map(

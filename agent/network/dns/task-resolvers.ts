@@ -5,6 +5,7 @@
  */
 import { isIPv4 } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
+import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import type { AttachedNetwork, OwnResolvConf } from '../../engine/container-spec.ts';
 import type { ContainerState } from '../../engine/engine.ts';
 import type { WireTask } from '../../message-conversion.ts';
@@ -104,7 +105,7 @@ function localContainerOf(task: WireTask, state: ContainerState | undefined): Lo
   const { dns_config, healthcheck } = task.spec?.container ?? {};
   const addresses = (task.networks ?? []).map(({ network, addresses = [] }) => [
     network?.id ?? '',
-    addresses.map(withoutPrefix),
+    addresses.map(hostOf),
   ]);
   // The health check may be the image's, which is known once the container runs.
   const isChecked = (state?.health ?? 'none') !== 'none' || (healthcheck?.test?.[0] ?? 'NONE') !== 'NONE';
@@ -132,9 +133,5 @@ function directPathOf(task: WireTask, networks: readonly AttachedNetwork[]): str
 }
 
 function ipv4Of(addresses: readonly string[] = []): string | undefined {
-  return addresses.map(withoutPrefix).find((address) => isIPv4(address));
-}
-
-function withoutPrefix(address: string): string {
-  return address.replace(/\/\d+$/, '');
+  return addresses.map(hostOf).find((address) => isIPv4(address));
 }
