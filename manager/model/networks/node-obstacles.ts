@@ -43,6 +43,14 @@ export function whyUnpublished(
  */
 export function whyNewPortFails(view: View, service: Service): string | undefined {
   if (!needsIngress(service.Spec)) return undefined;
+  const ingress = view.find('network', 'ingress', 'true').map(({ ID }) => ID);
+  const nodes = view.list('node');
+  const failing = (service.Endpoint.Ports ?? []).filter(isIngressPort).flatMap((port) => {
+    const reason = whyUnpublished(nodes, service.ID, portKey(port), ingress);
+    return reason === undefined ? [] : [{ port, reason }];
+  });
+  // This is asked for each placement, and a service may have many tasks.
+  if (failing.length === 0) return undefined;
   const ran = new Set(
     view
       .find('task', 'service', service.ID)
@@ -54,13 +62,7 @@ export function whyNewPortFails(view: View, service: Service): string | undefine
     .filter(isIngressPort);
   // A spec without a published port leaves its choice to the allocator.
   const known = new Set(former.map((port) => (port.PublishedPort ? portKey(port) : port.TargetPort)));
-  for (const port of (service.Endpoint.Ports ?? []).filter(isIngressPort)) {
-    if (known.has(portKey(port)) || known.has(port.TargetPort)) continue;
-    const ingress = view.find('network', 'ingress', 'true').map(({ ID }) => ID);
-    const reason = whyUnpublished(view.list('node'), service.ID, portKey(port), ingress);
-    if (reason !== undefined) return reason;
-  }
-  return undefined;
+  return failing.find(({ port }) => !known.has(portKey(port)) && !known.has(port.TargetPort))?.reason;
 }
 
 function hasRun({ Status }: Task): boolean {
