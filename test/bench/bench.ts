@@ -1,7 +1,8 @@
 /**
  * `npm run bench -- NAME [--json] [--runs N] [--no-peer]`: measures ours and a peer on this machine, in turn.
  * Progress goes to standard error, one line of JSON a metric to standard output. Exit code 0 when every limit
- * that was measured holds, 1 when one does not, 2 when the bench cannot run here.
+ * that was measured holds, 1 when one does not, 2 when the bench cannot run here. Targets that are not reached
+ * yet are printed and don't change the exit code.
  *
  * On a busy machine, give a bench precedence by writing -20 to /proc/self/autogroup in its shell. `nice` alone is not enough,
  * because Linux shares the processors between sessions first. Don't use `chrt`: V8's threads and the event loop then take
@@ -11,7 +12,7 @@ import { commandLine, countAbove0 } from '../command-line.ts';
 import { isTiny, sized } from './bench-options.ts';
 import { benches } from './benches.ts';
 import { memberCommand, runMember } from './raft/raft-member.ts';
-import { type Line, lineOf, type Summary, type Verdict } from './report.ts';
+import { exitCodeOf, lineOf, reportOf } from './report.ts';
 import { agents } from './scale/agents.ts';
 
 function help(): string {
@@ -25,33 +26,14 @@ function help(): string {
     '  --no-peer  ours only',
     '  --json     nothing but one line of JSON a metric on standard output',
     '',
+    '  A limit guards against regressions: the exit code is 1 when a limit is broken.',
+    '  A target is a figure that Shoal does not reach yet: it is only reported.',
     '  SHOAL_BENCH_TINY=1 runs a bench once at a tiny size and judges no limit',
     '',
     '  agents only:',
     '  --nodes N,N   the sizes of the clusters',
     '  --managers N  3 by default; with fewer the leader is not killed',
   ].join('\n');
-}
-
-function tableOf(lines: readonly Line[]): string {
-  const three = (summary: Summary | null) =>
-    summary === null ? '-' : `${summary.min} / ${summary.median} / ${summary.max}`;
-  const rows = lines.map((line) => [
-    line.metric,
-    line.unit,
-    three(line.ours),
-    three(line.peer),
-    String(line.ratio ?? '-'),
-    line.limit === null ? '' : `${line.limit}: ${inWords(line.holds)}`,
-  ]);
-  const all = [['metric', 'unit', 'ours min/median/max', 'peer min/median/max', 'ratio', 'limit'], ...rows];
-  const widths = all[0]!.map((_, column) => Math.max(...all.map((row) => row[column]!.length)));
-  return all.map((row) => row.map((cell, at) => cell.padEnd(widths[at]!)).join('  ')).join('\n');
-}
-
-function inWords(verdict: Verdict): string {
-  if (verdict === 'not measured') return verdict;
-  return verdict ? 'holds' : 'DOES NOT HOLD';
 }
 
 async function main(): Promise<number> {
@@ -81,9 +63,9 @@ async function main(): Promise<number> {
   const progress = (words: string) => console.error(`${bench.name}: ${words}`);
   const metrics = await bench.run({ runs, nodes, managers, withPeer: !values['no-peer'], progress });
   const lines = metrics.map((metric) => lineOf(bench.name, metric));
-  if (!values.json) console.error(`\n${tableOf(lines)}\n`);
+  if (!values.json) console.error(`\n${reportOf(lines)}\n`);
   for (const line of lines) console.log(JSON.stringify(line));
-  return !isTiny && lines.some((line) => line.holds === false) ? 1 : 0;
+  return isTiny ? 0 : exitCodeOf(lines);
 }
 
 if (process.argv[2] === memberCommand) {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { lineOf, type Metric } from './report.ts';
+import { exitCodeOf, lineOf, type Metric, ownMetric, reportOf } from './report.ts';
 
 const metric = { name: 'time', unit: 's', ours: [2, 3, 4], peer: [3, 4, 5] };
 const verdict = (over: Partial<Metric>) => lineOf('some', { ...metric, ...over }).holds;
@@ -22,5 +22,34 @@ describe('bench report', () => {
     assert.equal(verdict({ peer: [], limit: { kind: 'worst', atMost: 3 } }), false);
     assert.equal(verdict({ ours: [] }), false);
     assert.equal(verdict({ ours: [], limit: { kind: 'ratio', atMost: 1 } }), false);
+  });
+
+  const memory = (megabytes: number) =>
+    lineOf('some', ownMetric('memory', 'MB', [megabytes], { limit: 120, target: 80 }));
+
+  it('prints a missed target beside its limit and exits with 0 while the limit holds', () => {
+    const lines = [memory(111), lineOf('some', ownMetric('time', 's', [1], 2))];
+    assert.equal(exitCodeOf(lines), 0);
+    assert.match(reportOf(lines), /^memory .* max <= 120 MB: holds +max <= 80 MB: not reached yet$/m);
+    assert.match(reportOf(lines), /^time .* max <= 2 s: holds$/m);
+    assert.match(reportOf(lines), /\nBroken limits: none\nTargets not reached yet: memory$/);
+  });
+
+  it('exits with 1 and names the metric when a limit is broken', () => {
+    assert.equal(exitCodeOf([memory(70), memory(121)]), 1);
+    assert.match(reportOf([memory(121)]), /max <= 120 MB: BROKEN.*\n\nBroken limits: memory\n/);
+  });
+
+  it('says when a target is reached', () => {
+    assert.match(
+      reportOf([memory(80)]),
+      /max <= 80 MB: reached\n\nBroken limits: none\nTargets not reached yet: none$/,
+    );
+  });
+
+  it('does not count a target as missed when its peer was not measured', () => {
+    const line = lineOf('some', { ...metric, peer: [], target: { kind: 'ratio', atMost: 0.5 } });
+    assert.equal(line.reached, 'not measured');
+    assert.match(reportOf([line]), /ratio <= 0.5: not measured\n.*Targets not reached yet: none$/s);
   });
 });

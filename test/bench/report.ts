@@ -1,4 +1,4 @@
-/** The result of a bench: samples of ours and of a peer, and the limit for ours. No I/O. */
+/** The result of a bench: samples of Shoal and of a peer, compared with limits and targets. No I/O. */
 
 import { assertNever } from '../../proto/runtime/errors.ts';
 
@@ -10,7 +10,10 @@ export interface Metric {
   readonly ours: readonly number[];
   /** Empty without a peer. */
   readonly peer: readonly number[];
+  /** Guards against regressions. Shoal stays within it today, and the bench fails when it is broken. */
   readonly limit?: Limit;
+  /** A figure that Shoal should reach but doesn't reach yet. It is reported and never fails the bench. */
+  readonly target?: Limit;
 }
 
 export type Limit =
@@ -40,14 +43,24 @@ export interface Line {
   readonly ratio: number | null;
   readonly limit: string | null;
   readonly holds: Verdict;
+  readonly target: string | null;
+  /** Null without a target. */
+  readonly reached: Verdict | null;
 }
 
-/** Whether a limit holds. Without a peer, a ratio is not measured. */
+/** Whether a limit holds or a target is reached. Without a peer, a ratio is not measured. */
 export type Verdict = boolean | 'not measured';
 
-/** A metric without a peer, whose samples must not exceed `atMost`. */
-export function ownMetric(name: string, unit: string, ours: readonly number[], atMost?: number): Metric {
-  return { name, unit, ours, peer: [], ...(atMost !== undefined && { limit: { kind: 'worst', atMost } }) };
+/** The greatest allowed sample: a limit alone, or a limit and a target that is not reached yet. */
+export type Maximum = number | { readonly limit: number; readonly target: number };
+
+/** A metric without a peer, whose samples must not exceed `maximum`. */
+export function ownMetric(name: string, unit: string, ours: readonly number[], maximum?: Maximum): Metric {
+  const metric = { name, unit, ours, peer: [] };
+  const worst = (atMost: number): Limit => ({ kind: 'worst', atMost });
+  if (maximum === undefined) return metric;
+  if (typeof maximum === 'number') return { ...metric, limit: worst(maximum) };
+  return { ...metric, limit: worst(maximum.limit), target: worst(maximum.target) };
 }
 
 /** The metrics of `measure`, with our samples of all runs. */
@@ -80,7 +93,7 @@ export function percentileOf(samples: readonly number[], percent: number): numbe
 export function lineOf(bench: string, metric: Metric): Line {
   const [ours, peer] = [summaryOf(metric.ours), summaryOf(metric.peer)];
   const ratio = ours && peer && peer.median !== 0 ? round(ours.median / peer.median) : null;
-  const { limit } = metric;
+  const { limit, target } = metric;
   return {
     bench,
     metric: metric.name,
@@ -90,7 +103,57 @@ export function lineOf(bench: string, metric: Metric): Line {
     ratio,
     limit: limit === undefined ? null : wordsOf(limit, metric),
     holds: ours !== null && (limit === undefined || verdictOn(limit, ours, ratio, metric.ours)),
+    target: target === undefined ? null : wordsOf(target, metric),
+    reached: target === undefined ? null : ours !== null && verdictOn(target, ours, ratio, metric.ours),
   };
+}
+
+/** 1 when a limit is broken. A target that is not reached doesn't change the exit code. */
+export function exitCodeOf(lines: readonly Line[]): 0 | 1 {
+  return lines.some((line) => line.holds === false) ? 1 : 0;
+}
+
+/** A table of all metrics, followed by the names of those with a broken limit or a missed target. */
+export function reportOf(lines: readonly Line[]): string {
+  const names = (some: readonly Line[]) => some.map((line) => line.metric).join(', ') || 'none';
+  return [
+    tableOf(lines),
+    '',
+    `Broken limits: ${names(lines.filter((line) => line.holds === false))}`,
+    `Targets not reached yet: ${names(lines.filter((line) => line.reached === false))}`,
+  ].join('\n');
+}
+
+function tableOf(lines: readonly Line[]): string {
+  const three = (summary: Summary | null) =>
+    summary === null ? '-' : `${summary.min} / ${summary.median} / ${summary.max}`;
+  const judged = (bound: string | null, verdict: Verdict | null, yes: string, no: string) => {
+    if (bound === null) return '';
+    if (verdict === 'not measured') return `${bound}: ${verdict}`;
+    return `${bound}: ${verdict ? yes : no}`;
+  };
+  const rows = lines.map((line) => [
+    line.metric,
+    line.unit,
+    three(line.ours),
+    three(line.peer),
+    String(line.ratio ?? '-'),
+    judged(line.limit, line.holds, 'holds', 'BROKEN'),
+    judged(line.target, line.reached, 'reached', 'not reached yet'),
+  ]);
+  const all = [
+    ['metric', 'unit', 'ours min/median/max', 'peer min/median/max', 'ratio', 'limit', 'target'],
+    ...rows,
+  ];
+  const widths = all[0]!.map((_, column) => Math.max(...all.map((row) => row[column]!.length)));
+  return all
+    .map((row) =>
+      row
+        .map((cell, at) => cell.padEnd(widths[at]!))
+        .join('  ')
+        .trimEnd(),
+    )
+    .join('\n');
 }
 
 function verdictOn(limit: Limit, ours: Summary, ratio: number | null, samples: readonly number[]): Verdict {

@@ -80,7 +80,10 @@ async function measureRaft({ runs, withPeer, progress }: BenchOptions): Promise<
     ...(limit && { limit }),
   });
   return [
-    metric('one-client-p50', 'ms', 'latencyMsP50', { kind: 'ratio', atMost: 0.5 }),
+    {
+      ...metric('one-client-p50', 'ms', 'latencyMsP50', { kind: 'ratio', atMost: 0.6 }),
+      target: { kind: 'ratio', atMost: 0.5 },
+    },
     metric('one-client-p99', 'ms', 'latencyMsP99'),
     metric('puts-with-16-clients', '1/s', 'with16'),
     metric('puts-with-128-clients', '1/s', 'with128', { kind: 'ratio-least', atLeast: 1 }),

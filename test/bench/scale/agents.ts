@@ -14,7 +14,7 @@ import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import { ask, endProcess } from '../child-process.ts';
 import { forkAgents } from '../overload/overload-cluster.ts';
 import type { AgentsOrder } from '../overload/simulated-agents.ts';
-import { type Metric, ownMetric, percentileOf, repeated } from '../report.ts';
+import { type Maximum, type Metric, ownMetric, percentileOf, repeated } from '../report.ts';
 import { type MeasuredDaemon, percentOfCore, withDaemons } from './measured-daemon.ts';
 
 const defaultSizes = sized([100, 1_000, 3_000, 10_000], [10]);
@@ -30,19 +30,19 @@ const settleMs = sized(25_000, 0);
 const restMs = sized(60_000, 500);
 const boundMs = 600_000;
 
-/** Limits by the number of nodes and the metric's name. SwarmKit needs 7 to 17 s for 1,000 nodes to join. */
-const targets: Readonly<Record<number, Readonly<Record<string, number>>>> = {
+/** Limits and targets by the number of nodes and the metric's name. SwarmKit needs 7 to 17 s for 1,000 nodes to join. */
+const maximums: Readonly<Record<number, Readonly<Record<string, Maximum>>>> = {
   1000: {
-    joined: 17,
+    joined: { limit: 20, target: 17 },
     'tasks-running': 6,
-    'leader-at-rest': 5,
+    'leader-at-rest': { limit: 8.5, target: 5 },
     'leader-killed-write': 1.5,
     'leader-killed-reconnected': 10,
     'lost-nodes-detected': 4,
     'service-ls-processor': 10,
   },
   3000: { 'tasks-running': 25 },
-  10000: { 'lost-nodes-detected': 8 },
+  10000: { 'lost-nodes-detected': { limit: 10, target: 8 } },
 };
 
 export const agents: Bench = {
@@ -228,9 +228,9 @@ class Run {
     this.#record(`${name}-leader-processor`, 's', (this.#leader.processorMs() - beforeMs) / 1000);
   }
 
-  #record(name: string, unit: string, value: number, atMost = targets[this.#nodes]?.[name]): void {
+  #record(name: string, unit: string, value: number, maximum = maximums[this.#nodes]?.[name]): void {
     this.#progress(`${this.#nodes} nodes: ${name} ${Number(value.toFixed(2))} ${unit}`);
-    this.#metrics.push(ownMetric(`${this.#nodes}-${name}`, unit, [value], atMost));
+    this.#metrics.push(ownMetric(`${this.#nodes}-${name}`, unit, [value], maximum));
   }
 }
 

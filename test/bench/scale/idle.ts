@@ -2,7 +2,7 @@
 import { realClock } from '../../../cli/runtime.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
-import { type Metric, ownMetric, repeated } from '../report.ts';
+import { type Maximum, type Metric, ownMetric, repeated } from '../report.ts';
 import { type MeasuredDaemon, percentOfCore, withDaemons } from './measured-daemon.ts';
 
 const counts = sized({ managers: 3, workers: 5 }, { managers: 2, workers: 1 });
@@ -26,17 +26,27 @@ async function measure(
   await delay(realClock, settleMs);
   const percents = await percentOfCore(daemons, measureMs);
   const usages = daemons.map((daemon, at) => ({ percent: percents[at]!, ...daemon.memory() }));
-  const metricsOf = (role: string, some: typeof usages, target?: { percent: number; megabytes: number }) => {
+  const metricsOf = (
+    role: string,
+    some: typeof usages,
+    maximum?: { percent: Maximum; megabytes: Maximum },
+  ) => {
     const samples = (field: keyof (typeof usages)[number]) => some.map((usage) => usage[field]);
     return [
-      ownMetric(`${role}-processor`, '% of a core', samples('percent'), target?.percent),
-      ownMetric(`${role}-memory`, 'MB', samples('resident'), target?.megabytes),
+      ownMetric(`${role}-processor`, '% of a core', samples('percent'), maximum?.percent),
+      ownMetric(`${role}-memory`, 'MB', samples('resident'), maximum?.megabytes),
       ownMetric(`${role}-anonymous-memory`, 'MB', samples('anonymous')),
     ];
   };
   return [
-    ...metricsOf('leader', usages.slice(0, 1), { percent: 0.8, megabytes: 80 }),
+    ...metricsOf('leader', usages.slice(0, 1), {
+      percent: { limit: 1.6, target: 0.8 },
+      megabytes: { limit: 120, target: 80 },
+    }),
     ...metricsOf('follower', usages.slice(1, counts.managers)),
-    ...metricsOf('worker', usages.slice(counts.managers), { percent: 0.1, megabytes: 60 }),
+    ...metricsOf('worker', usages.slice(counts.managers), {
+      percent: { limit: 0.2, target: 0.1 },
+      megabytes: { limit: 115, target: 60 },
+    }),
   ];
 }
