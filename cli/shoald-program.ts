@@ -28,13 +28,13 @@ import { type Flags, genericResourcesOf, hostsOf, readFlags, tlsOf } from './dae
 import { lockDataDirectory } from './daemon/directory/data-directory-lock.ts';
 import { runDirectoryOf } from './daemon/directory/run-directory.ts';
 import { withPort } from './daemon/host-addresses.ts';
+import { serveMonitoring } from './daemon/http/monitoring-server.ts';
 import { realLog } from './daemon/log.ts';
 import { probeHostNetwork } from './daemon/network-capabilities.ts';
 import { formatFailure } from './daemon/service/log-lines.ts';
 import { setProcessName } from './daemon/service/process-name.ts';
 import { takeReadyNotifier, writesToJournal } from './daemon/service/systemd.ts';
 import { findShutdownReason } from './daemon/shutdown-reason.ts';
-import { serveMonitoring } from './monitoring-server.ts';
 import { proxyAdvice, proxyVariableOf } from './proxy-settings.ts';
 import { realClock, realRandom } from './runtime.ts';
 import { UsageError } from './usage-error.ts';
@@ -169,7 +169,7 @@ async function serveApi(
   options: ListenOptions,
 ): Promise<ApiListener> {
   if (!dashboardAddr) return listen(api, hosts, options);
-  const { withDashboard, dashboardPort } = await import('./dashboard/dashboard.ts');
+  const { withDashboard, dashboardPort } = await import('./daemon/http/dashboard.ts');
   const address = `tcp://${withPort(dashboardAddr, '--dashboard-addr', dashboardPort)}`;
   const both = [await listen(withDashboard(api), [address], options), await listen(api, hosts, options)];
   return {

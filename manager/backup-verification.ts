@@ -3,9 +3,10 @@
  * with one member whose log is in memory. That member becomes the leader, is stopped, and starts again from its log.
  * In: an opened backup. Out: its contents and what is wrong with it. No disk, network or cluster is used.
  */
+
+import type { Backup } from '../proto/backup/backup-file.ts';
 import { messageOf } from '../proto/runtime/errors.ts';
 import type { Clock, Log, Random } from '../proto/runtime/runtime.ts';
-import type { Backup } from './backup/backup.ts';
 import { type ConsistencyReport, checkConsistency } from './backup/consistency-check.ts';
 import { planRestore } from './backup/restore.ts';
 import { Manager, type ManagerOptions, newRaftId } from './manager.ts';
@@ -14,6 +15,8 @@ import { createKeyFile, openKeyFile } from './raft/log/key-file.ts';
 import { MemoryDisk } from './raft/log/memory-disk.ts';
 import type { RaftStart, RaftTransport } from './raft/raft-node.ts';
 import { Store } from './store/store.ts';
+
+export type { ConsistencyReport };
 
 /** Short ticks, because the election of a single member needs no waiting. */
 const tickMs = 5;

@@ -6,10 +6,10 @@
  */
 
 import { createConnection, createServer, type Server, type Socket } from 'node:net';
+import { dataPlaneOf } from '../proto/networks/data-plane.ts';
 import { gossipPort } from '../proto/options/ports.ts';
 import { messageOf } from '../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../proto/runtime/runtime.ts';
-import { dataPlaneOf } from './model/networks/data-plane.ts';
 import type { StoreEvent } from './model/store-event.ts';
 import type { Store } from './store/store.ts';
 

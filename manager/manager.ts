@@ -5,13 +5,15 @@
  * the replicated store, and the leader's components while it leads. It only connects the components and makes no
  * decisions. It uses no sockets (server.ts binds it to the cluster's port), so that the simulator runs it unchanged.
  */
+
+import type { BackupFacts } from '../proto/backup/backup-file.ts';
 import type { NodeId } from '../proto/objects/ids.ts';
+import { sameValue } from '../proto/objects/spec-normalization.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
 import { isShoalError, messageOf, ShoalError } from '../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, type Random, type Timer } from '../proto/runtime/runtime.ts';
 import { allocate } from './allocator/allocator.ts';
 import type { ManagedCluster } from './api/api-host.ts';
-import type { BackupFacts } from './backup/backup.ts';
 import type { RestoredState } from './backup/restore.ts';
 import { type Authority, CertificateIssuer, x509Authority } from './ca/certificate-issuer.ts';
 import type { Dispatcher } from './dispatcher/dispatcher.ts';
@@ -19,7 +21,6 @@ import { runInSlices } from './event-loop/time-slicing.ts';
 import { Leader, type LeaderOptions } from './leader/leader.ts';
 import { refuseReplaced } from './leader/role-manager.ts';
 import { type ApplyResult, type Change, type Entry, encodeEntry } from './model/change.ts';
-import { sameValue } from './model/services/spec-normalization.ts';
 import type { Disk } from './raft/log/disk.ts';
 import { sealKeyFile, switchDataKey, withNewDataKey } from './raft/log/key-file.ts';
 import type { DataKeys } from './raft/log/sealer.ts';

@@ -4,12 +4,13 @@
  * be proposed. Out: for each service, which tasks would be replaced, started, stopped or left alone, and on which
  * nodes new ones would be placed, or why on none. The store stays unchanged.
  */
+
+import type { ServicePreview, TaskPreview } from '../proto/api/services.ts';
 import type { NewId, TaskId } from '../proto/objects/ids.ts';
 import type { Service, Task } from '../proto/objects/objects.ts';
 import { isTerminal } from '../proto/objects/task-state.ts';
 import { ShoalError } from '../proto/runtime/errors.ts';
 import { allocate } from './allocator/allocator.ts';
-import type { ServicePreview, TaskPreview } from './api/api-host.ts';
 import { type Change, newMeta } from './model/change.ts';
 import type { Reconciliation } from './model/reconciler-interface.ts';
 import { dirtyTest } from './model/services/dirty-task.ts';

@@ -3,6 +3,8 @@
  * disk. In: the node's identity, addresses, directory, and how to start. Out: a running manager with the interface
  * for the API. It checks roles and converts messages, but makes no decisions.
  */
+
+import { sealBackup } from '../proto/backup/backup-file.ts';
 import { type ClusterId, type NodeId, newId } from '../proto/objects/ids.ts';
 import { Admission } from '../proto/rpc/connection-admission.ts';
 import {
@@ -17,7 +19,6 @@ import { isShoalError, messageOf, ShoalError } from '../proto/runtime/errors.ts'
 import { type Clock, delay, type Log, type Random } from '../proto/runtime/runtime.ts';
 import { packageVersion } from '../proto/runtime/version.ts';
 import type { ManagedCluster } from './api/api-host.ts';
-import { sealBackup } from './backup/backup.ts';
 import type { RestoredState, RestorePlan } from './backup/restore.ts';
 import { certificateHandlers } from './ca/certificate-service.ts';
 import { callerAuthorization, mayReEnrol } from './caller-authorization.ts';

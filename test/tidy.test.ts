@@ -103,6 +103,9 @@ function reachableFrom(nodes: ReadonlyMap<string, readonly string[]>, start: str
   return reached;
 }
 
+/** All other files of `cli/` belong to the client, which knows the cluster only through its API. */
+const daemonFile = /^cli\/(daemon\/|shoald|shoal-(names|relay)\.ts)/;
+
 function mayImport(from: string, to: string): boolean {
   const [floor, room] = from.split('/');
   const below = (folder: string) => to.startsWith(`${folder}/`);
@@ -112,7 +115,10 @@ function mayImport(from: string, to: string): boolean {
     case 'agent':
       return below('agent') || below('proto');
     case 'cli':
-      return ['cli', 'manager', 'agent', 'proto'].some(below);
+      if (daemonFile.test(from)) return ['cli', 'manager', 'agent', 'proto'].some(below);
+      // `shoal backup verify` rehearses a restore without a daemon, and loads a manager for that alone.
+      if (from === 'cli/commands/backup.ts' && to === 'manager/backup-verification.ts') return true;
+      return below('proto') || (below('cli') && !daemonFile.test(to));
     case 'manager':
       if (!(room! in managerMayImport)) return below('manager') || below('proto');
       return (
@@ -124,6 +130,7 @@ function mayImport(from: string, to: string): boolean {
 }
 
 const pureFiles = [
+  /^proto\/(compose|networks|objects|options)\//,
   /\/maintenance\/(cleanup-rules|firewall-listings|needed-images|network-probe-plan|port-paths)\.ts$/,
   /^manager\/(raft\/core|model|orchestrator|scheduler|allocator|stack)\//,
   /^manager\/api\/access\/(route-rights|authentication|target-check|filtered-store)\.ts$/,
@@ -250,8 +257,8 @@ describe('tidy', () => {
       '@peculiar/x509': /^proto\/pki\/x509\.ts$/,
       express: /^manager\/api\//,
       pino: /^cli\/daemon\/log\.ts$/,
-      'prom-client': /^(manager\/(service-)?metrics|cli\/monitoring-server)\.ts$/,
-      yaml: /^manager\/stack\//,
+      'prom-client': /^(manager\/(service-)?metrics|cli\/daemon\/http\/monitoring-server)\.ts$/,
+      yaml: /^proto\/compose\//,
     };
     const wrong = sources.flatMap((file) =>
       file.packages

@@ -111,12 +111,6 @@ export interface DesiredDataPlane {
 
 const defaultDataPathPort = 4789;
 
-/**
- * The port of the node's DNS server. A rule sends queries for port 53 there, so that port 53 of the host stays free. It is
- * above the ranges of ephemeral and of automatically published ports.
- */
-export const dnsServerPort = 61053;
-
 export const emptyDataPlane: DesiredDataPlane = {
   revision: '',
   dataPathPort: defaultDataPathPort,

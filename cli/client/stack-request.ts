@@ -1,5 +1,5 @@
 /** The request that deploys or plans a stack, and its response. */
-import type { CompiledStack } from '../../manager/stack/compose/compose.ts';
+import type { CompiledStack } from '../../proto/compose/compose.ts';
 
 export interface DeployAnswer {
   Created: ObjectName[];

@@ -4,14 +4,14 @@ import { open, rename, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import type { Command } from 'commander';
+import type { ConsistencyReport } from '../../manager/backup-verification.ts';
 import {
   type Backup,
   newBackupKey,
   openBackup,
   readBackupHead,
   whichKey,
-} from '../../manager/backup/backup.ts';
-import type { ConsistencyReport } from '../../manager/backup/consistency-check.ts';
+} from '../../proto/backup/backup-file.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';

@@ -1,7 +1,7 @@
 /** shoal network: networks of the cluster and of the engine, their endpoints, and traces of connections. */
 import { type Command, Option } from 'commander';
-import type { NetworkDifference, NetworkEndpoints } from '../../manager/api/extensions/network-endpoints.ts';
-import type { NetworkTrace, TraceStep } from '../../manager/api/extensions/network-trace.ts';
+import type { NetworkTrace, TraceStep } from '../../proto/api/network-trace.ts';
+import type { NetworkDifference, NetworkEndpoints } from '../../proto/api/networks.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Context, collect, filterQuery, listOptions } from '../client/command-context.ts';
 import { parseLabels } from '../flags/value-parsers.ts';

@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
-import type { Plan } from '../../manager/api/http/plans.ts';
+import type { Plan } from '../../proto/api/services.ts';
 import { type ServiceSpec, stackLabel } from '../../proto/objects/objects.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
@@ -110,7 +110,7 @@ async function requireStack(context: Context, name: string): Promise<void> {
 
 /** Loaded on demand: the YAML parser and the schema take longer to load than the rest of the program. */
 function compiler() {
-  return import('../../manager/stack/compose/compose.ts');
+  return import('../../proto/compose/compose.ts');
 }
 
 function composeOptions(command: Command): Command {

@@ -1,6 +1,6 @@
 /** shoal swarm: create, join, leave and manage a cluster. */
 import type { Command } from 'commander';
-import { returnWithinLabel } from '../../manager/ca/re-enrolment.ts';
+import type { Cluster, ClusterNode } from '../../proto/objects/objects.ts';
 import {
   cleanupAfterLabel,
   cleanupMinFreeLabel,
@@ -8,9 +8,9 @@ import {
   defaultRestartGraceMs,
   maxReplicasLabel,
   restartGraceLabel,
-} from '../../manager/model/cluster-settings.ts';
-import { allowLabel, grants } from '../../manager/model/services/privilege-grants.ts';
-import type { Cluster, ClusterNode } from '../../proto/objects/objects.ts';
+  returnWithinLabel,
+} from '../../proto/options/cluster-settings.ts';
+import { allowLabel, grants } from '../../proto/options/privilege-grants.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';

@@ -89,7 +89,7 @@ function clientVersion() {
   };
 }
 
-/** `type`: the type of api-types.ts that templates see. */
+/** `type`: the type of go-types.ts that templates see. */
 function printFormatted(type: string, value: unknown, { format }: Flags, text: () => string): void {
   if (format === undefined) print(text());
   else printLines([parseTemplate(format === 'json' ? '{{json .}}' : format)(typed(type, value))]);

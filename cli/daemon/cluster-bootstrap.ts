@@ -2,10 +2,10 @@
 import { readHost } from '../../agent/network/host/host-listing.ts';
 import { Kernel } from '../../agent/network/kernel/kernel.ts';
 import type { RestoreRequest, SwarmInitRequest } from '../../manager/api/api-host.ts';
-import { openBackup } from '../../manager/backup/backup.ts';
 import { planRestore } from '../../manager/backup/restore.ts';
 import { bootstrapCluster } from '../../manager/ca/bootstrap.ts';
 import type { ManagerStart } from '../../manager/server.ts';
+import { openBackup } from '../../proto/backup/backup-file.ts';
 import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import type { Clock, Random } from '../../proto/runtime/runtime.ts';
 

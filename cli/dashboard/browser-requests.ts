@@ -1,7 +1,7 @@
 /** Checks and responses that both servers of the dashboard share. */
 import { type IncomingHttpHeaders, type ServerResponse, STATUS_CODES } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { isFromOtherSite } from '../../manager/api/http/request-origin.ts';
+import { isFromOtherSite } from '../../proto/api/request-origin.ts';
 
 /** The page calls the API with a version in each path. */
 export function isApiPath(path: string): boolean {

@@ -1,6 +1,7 @@
 /** Which part of a host's firewall explains a failure, and the command that opens it. Pure. */
-import { dnsServerPort } from '../../agent/network/desired-state.ts';
+
 import type { DroppingChain, FailedProbe, HostFirewall, PortPath } from '../../proto/objects/host-checks.ts';
+import { dnsServerPort } from '../../proto/options/ports.ts';
 
 export interface Cause {
   /** Completes "because …". */

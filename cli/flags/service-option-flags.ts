@@ -1,6 +1,6 @@
 /**
  * The flags of `service create` and `service update` for service options, for which Docker's API has no field: each sets a
- * label of the service (manager/model/services/service-options.ts), and an empty value removes it. The managers check them.
+ * label of the service (proto/options/service-options.ts), and an empty value removes it. The managers check them.
  */
 import type { ServiceSpec } from '../../proto/objects/objects.ts';
 import { dockerSocketLabel } from '../../proto/options/docker-socket.ts';

@@ -1,7 +1,7 @@
 /** shoal import: creates the objects of a running Docker Swarm in this cluster, and lists those that it can't import. */
 import { readFileSync } from 'node:fs';
 import type { Command } from 'commander';
-import type { ImportSummary } from '../../manager/stack/cluster-import.ts';
+import type { ImportSummary } from '../../proto/api/stacks.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { type Context, collect } from '../client/command-context.ts';

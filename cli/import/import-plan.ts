@@ -4,7 +4,7 @@
  * decides about objects that exist already.
  */
 
-import { defaultPool, preferredRange } from '../../manager/allocator/ipam.ts';
+import { defaultPool, preferredRange } from '../../proto/networks/default-pool.ts';
 import type { Labels } from '../../proto/objects/objects.ts';
 import { overlaps, parseSubnet, subnetsOf } from '../../proto/syntax/ip-address.ts';
 

@@ -2,11 +2,11 @@
  * The progress of a service: which of its slots run what they should, what prevents the others, and whether it can
  * still converge. Pure: service, tasks and nodes in, progress out.
  */
-import { blockingProblem, whyUnpublished } from '../../manager/model/networks/node-obstacles.ts';
-import { isIngressPort, portKey } from '../../manager/model/networks/published-ports.ts';
-import { matchesConstraints, parseConstraints } from '../../manager/model/placement-constraint.ts';
+import { blockingProblem, whyUnpublished } from '../../proto/networks/node-problems.ts';
+import { isIngressPort, portKey } from '../../proto/networks/published-ports.ts';
 import type { ClusterNode, Service } from '../../proto/objects/objects.ts';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
+import { matchesConstraints, parseConstraints } from '../../proto/options/placement-constraint.ts';
 import type { ListedTask } from './task-table.ts';
 
 /** A slot, or a node of a global service. */

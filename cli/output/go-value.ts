@@ -1,8 +1,8 @@
 /**
  * JSON of the API as values with the types of Go, and their text and JSON as Go writes them: in goes JSON and the name of a
- * type of api-types.ts. Fields that the type doesn't have stay readable, and come last in JSON. Pure.
+ * type of go-types.ts. Fields that the type doesn't have stay readable, and come last in JSON. Pure.
  */
-import { apiTypes } from './api-types.ts';
+import { apiTypes } from './go-types.ts';
 import { durationText } from './value-text.ts';
 
 /** A nil pointer is null. A field that does not exist is undefined. */
@@ -191,7 +191,7 @@ const readers: Readonly<Record<string, (json: unknown) => unknown>> = {
   bytes: (json) => new GoBytes(String(json ?? '')),
 };
 
-/** `json` as a value of a type, written as in api-types.ts. */
+/** `json` as a value of a type, written as in go-types.ts. */
 export function typed(type: string, json: unknown): unknown {
   if (type.startsWith('*')) return json === undefined || json === null ? null : typed(type.slice(1), json);
   if (type.startsWith('[]')) {

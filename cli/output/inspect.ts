@@ -19,7 +19,7 @@ export function inspectOptions(command: Command, withPretty: boolean): Command {
 
 /** Objects of one kind for `inspect`. */
 export interface Inspected<T> {
-  /** The type of api-types.ts that templates see. */
+  /** The type of go-types.ts that templates see. */
   readonly type: string;
   readonly find: (name: string) => Promise<T>;
   /** The text of `--pretty`. */

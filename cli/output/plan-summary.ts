@@ -1,5 +1,5 @@
 /** Plans as text: what a deploy or an update would do, and where. */
-import type { PlannedService } from '../../manager/api/http/plans.ts';
+import type { PlannedService } from '../../proto/api/services.ts';
 import { print } from './output.ts';
 
 /** Prints the changes of each service. */

@@ -3,6 +3,7 @@
  * batch's new objects, and the addresses, ports and ids that the batch assigns, which are not in the store yet.
  */
 
+import { endpointOf, isIngressPort, openPorts, portKey } from '../../proto/networks/published-ports.ts';
 import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
 import type {
   ClusterNode,
@@ -23,7 +24,6 @@ import {
   familiesOf,
   hasAddresses,
 } from '../model/networks/network-attachment.ts';
-import { endpointOf, isIngressPort, openPorts, portKey } from '../model/networks/published-ports.ts';
 import type { IdOf, Kind, ObjectOf } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { AddressPool } from './address-pool.ts';

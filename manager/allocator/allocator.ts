@@ -9,15 +9,16 @@
  * entry has assigned already.
  */
 
+import { dataPlaneOf, hasRoutingMesh } from '../../proto/networks/data-plane.ts';
+import { blockingProblem } from '../../proto/networks/node-problems.ts';
+import { needsIngress } from '../../proto/networks/published-ports.ts';
 import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, NetworkAttachment, Service, Task } from '../../proto/objects/objects.ts';
+import { sameValue } from '../../proto/objects/spec-normalization.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import { hostOf } from '../../proto/syntax/ip-address.ts';
 import type { Change, ChangeOf } from '../model/change.ts';
-import { dataPlaneOf, hasRoutingMesh } from '../model/networks/data-plane.ts';
 import { clusterAttachments, hasAddresses, ingressNetwork } from '../model/networks/network-attachment.ts';
-import { blockingProblem } from '../model/networks/node-obstacles.ts';
-import { needsIngress } from '../model/networks/published-ports.ts';
 import {
   earlier,
   nothing,
@@ -25,7 +26,6 @@ import {
   type Reconciliation,
   reconciliation,
 } from '../model/reconciler-interface.ts';
-import { sameValue } from '../model/services/spec-normalization.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { isRecent } from '../model/stored-time.ts';
 import type { Kind } from '../model/tables.ts';

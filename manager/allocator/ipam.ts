@@ -3,6 +3,7 @@
  * IPv4 subnet gets a vxlan id; ids ascend and are not reused, because a host may still have the interface of a
  * removed network.
  */
+import { defaultPool, preferredRange } from '../../proto/networks/default-pool.ts';
 import { ingressVxlanId } from '../../proto/objects/host-networks.ts';
 import {
   type Cluster,
@@ -24,15 +25,7 @@ import {
 import { hasClusterAddresses } from '../model/networks/network-attachment.ts';
 import type { ClaimsView } from '../model/view.ts';
 
-export const defaultPool = '10.0.0.0/8';
 const defaultSubnetSize = 24;
-/**
- * Where the search in the default pool starts. A host can't reach other machines in a subnet of its bridges, and no
- * node sees the networks behind its router, so subnets come from a part that well-known defaults leave alone: 10.0 to
- * 10.20 (clouds, Docker Swarm, OpenVPN), 10.32 to 10.47 (Weave, k3s), 10.64 and up (VPN providers, podman,
- * Kubernetes), 10.128 and up (Google Cloud, Azure, OpenShift, flannel).
- */
-export const preferredRange = '10.57.0.0/16';
 const defaultPoolStart = parseSubnet(preferredRange)!.base;
 const firstVxlanId = ingressVxlanId + 1;
 const lastVxlanId = 2 ** 24 - 1;

@@ -2,7 +2,9 @@
  * What the HTTP API gets from the daemon, which implements ApiHost in cli/shoald-program.ts. A node may serve the API
  * before it belongs to a cluster, as a worker, as a locked manager and as a manager.
  */
+
 import type { Duplex } from 'node:stream';
+import type { ServicePreview } from '../../proto/api/services.ts';
 import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../proto/generated/shoal/v1/EndpointsQuestion.ts';
 import type { ProgrammedResponse } from '../../proto/generated/shoal/v1/ProgrammedResponse.ts';
@@ -66,28 +68,6 @@ export interface RestoreRequest {
 export interface EngineFacts {
   readonly info: Record<string, unknown>;
   readonly version: Record<string, unknown>;
-}
-
-/** The preview of one task: the node it would be placed on, or why there is none. */
-export interface TaskPreview {
-  /** `web.1`, or `web.HOST` for a global service. */
-  readonly Task: string;
-  /** Empty when no node is suitable. */
-  readonly Node: string;
-  /** Why no node is suitable; else empty. */
-  readonly Reason: string;
-  /** The node of the task that this one replaces. */
-  readonly From?: string;
-}
-
-/** What changes would do to one service's tasks. */
-export interface ServicePreview {
-  readonly Name: string;
-  readonly Action: 'create' | 'update' | 'remove';
-  readonly Replaced: readonly TaskPreview[];
-  readonly Started: readonly TaskPreview[];
-  readonly Stopped: number;
-  readonly Untouched: number;
 }
 
 /** What rebalancing a service would do. */

@@ -6,6 +6,8 @@
  * The old managers are marked as down and become workers if they return. The new manager waits for the workers
  * before it replaces their tasks.
  */
+
+import type { Backup, BackupFacts } from '../../proto/backup/backup-file.ts';
 import { type NodeId, newId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, NodeAvailability } from '../../proto/objects/objects.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
@@ -14,7 +16,6 @@ import { newNode } from '../ca/bootstrap.ts';
 import { issueLocally, type LocalIssue } from '../ca/root.ts';
 import type { Change } from '../model/change.ts';
 import { Store } from '../store/store.ts';
-import type { Backup, BackupFacts } from './backup.ts';
 
 /**
  * The gap between the backup's last index and the restored cluster's first one. The old cluster may have continued

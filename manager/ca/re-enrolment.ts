@@ -10,19 +10,15 @@
  * requests do no harm: a certificate is only valid for the key of its request, and none is issued once the node has
  * renewed.
  */
+
 import { createHash, verify, X509Certificate } from 'node:crypto';
 import type { Cluster, ClusterNode, Labels } from '../../proto/objects/objects.ts';
+import { returnWithinLabel } from '../../proto/options/cluster-settings.ts';
 import { leadsToRoots, type NodeCertificate, readNodeCertificate } from '../../proto/pki/certificate.ts';
 import { reEnrolmentStatement } from '../../proto/pki/credentials.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { formatDurationMs, parseDurationMs } from '../../proto/syntax/duration.ts';
 import { backdateMs } from './root.ts';
-
-/**
- * The label of the cluster's spec with the time after a certificate's expiry within which a node may re-enrol, e.g.
- * 720h; 0s: never.
- */
-export const returnWithinLabel = 'shoal.return-within';
 
 const defaultReturnWithinMs = 30 * 24 * 3_600_000;
 

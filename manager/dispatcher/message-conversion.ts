@@ -40,8 +40,8 @@ import type {
   TaskStatus,
 } from '../../proto/objects/objects.ts';
 import { taskStateOfWire, wireTaskState } from '../../proto/objects/task-state.ts';
+import { privilegesOf } from '../../proto/options/privilege-grants.ts';
 import { privilegesLabel } from '../../proto/options/privileges.ts';
-import { privilegesOf } from '../model/services/privilege-grants.ts';
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { wireContainerSpec, wireDriver, wireDuration, wireInteger } from './container-spec.ts';
 

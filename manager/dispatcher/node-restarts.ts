@@ -7,10 +7,10 @@
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { nodeLeftMessage } from '../../proto/objects/node-labels.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
+import { restartGraceMsOf } from '../../proto/options/cluster-settings.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, type Timer } from '../../proto/runtime/runtime.ts';
 import type { Propose } from '../model/change.ts';
-import { restartGraceMsOf } from '../model/cluster-settings.ts';
 import type { Commit } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
 import type { Dispatcher } from './dispatcher.ts';

@@ -1,9 +1,9 @@
 /** What is stored about a node whose agent opens a session, and what the agent is sent. Pure. */
 import type { SessionMessage__Output as WireSession } from '../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
 import type { SessionRequest__Output as WireSessionRequest } from '../../proto/generated/docker/swarmkit/v1/SessionRequest.ts';
+import { hasDataPlane } from '../../proto/networks/data-plane.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
-import { hasDataPlane } from '../model/networks/data-plane.ts';
 import type { View } from '../model/view.ts';
 import { dockerDescription, wireManagers, wireNetworkKeys, wireNode } from './message-conversion.ts';
 

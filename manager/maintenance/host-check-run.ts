@@ -5,11 +5,11 @@ import type { HostCheck, HostChecks, PortPath } from '../../proto/objects/host-c
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
+import { cleanupPolicyOf } from '../../proto/options/cluster-settings.ts';
 import { readCertificates, readNodeCertificate } from '../../proto/pki/certificate.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import { backdateMs } from '../ca/root.ts';
-import { cleanupPolicyOf } from '../model/cluster-settings.ts';
 import type { View } from '../model/view.ts';
 import { type AskHost, NetworkCheckRun } from './network-check-run.ts';
 import { portPaths } from './port-paths.ts';

@@ -8,10 +8,10 @@ import type { HostResponse__Output as HostResponse } from '../../proto/generated
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import { asId, type NodeId, type TaskId } from '../../proto/objects/ids.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
+import { cleanupPolicyOf } from '../../proto/options/cluster-settings.ts';
 import type { Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, within } from '../../proto/runtime/runtime.ts';
-import { cleanupPolicyOf } from '../model/cluster-settings.ts';
 import type { Commit } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
 import { canBeChecked, HostCheckRun } from './host-check-run.ts';

@@ -5,12 +5,12 @@
 import type { HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
 import type { HostResponse__Output as HostResponse } from '../../proto/generated/shoal/v1/HostResponse.ts';
 import type { NetworkProbeResult } from '../../proto/generated/shoal/v1/NetworkProbeResult.ts';
+import { dataPlaneOf } from '../../proto/networks/data-plane.ts';
 import type { FailedProbe, HostCheck, HostFirewall } from '../../proto/objects/host-checks.ts';
 import type { NodeId, TaskId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
-import { dataPlaneOf } from '../model/networks/data-plane.ts';
 import type { View } from '../model/view.ts';
 import {
   failuresOf,

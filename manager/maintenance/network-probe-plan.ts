@@ -1,11 +1,11 @@
 /** Which tasks send a DNS query and connections for `shoal doctor`, where to, and what the results mean. Pure. */
 import type { NetworkProbe } from '../../proto/generated/shoal/v1/NetworkProbe.ts';
 import type { NetworkProbeResult } from '../../proto/generated/shoal/v1/NetworkProbeResult.ts';
+import { dataPlaneOf } from '../../proto/networks/data-plane.ts';
 import type { FailedProbe } from '../../proto/objects/host-checks.ts';
 import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
 import { type ClusterNode, encryptedOption, type Network, type Task } from '../../proto/objects/objects.ts';
 import { hostOf } from '../../proto/syntax/ip-address.ts';
-import { dataPlaneOf } from '../model/networks/data-plane.ts';
 import type { View } from '../model/view.ts';
 
 /** Each node connects to this many others on a network, so that the work grows linearly with the cluster. */

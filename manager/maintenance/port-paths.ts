@@ -1,9 +1,10 @@
 /** Which ports are tested between which nodes. Pure. */
+
+import { canEncrypt, dataPlaneOf } from '../../proto/networks/data-plane.ts';
 import type { PortPath } from '../../proto/objects/host-checks.ts';
 import { dataPathLabel } from '../../proto/objects/node-labels.ts';
 import { type ClusterNode, encryptedOption } from '../../proto/objects/objects.ts';
 import { gossipPort, wireguardPorts } from '../../proto/options/ports.ts';
-import { canEncrypt, dataPlaneOf } from '../model/networks/data-plane.ts';
 import type { View } from '../model/view.ts';
 
 /** Each node sends to and receives from this many others, so that the work grows linearly with the cluster. */

@@ -1,4 +1,6 @@
 /** The tables of the store as data: the kinds of objects, their indexes, and which names must be unique. */
+
+import { isIngressPort, needsIngress, portKey } from '../../proto/networks/published-ports.ts';
 import {
   type Cluster,
   type ClusterNode,
@@ -12,8 +14,7 @@ import {
   stackLabel,
   type Task,
 } from '../../proto/objects/objects.ts';
-import { isIngressPort, needsIngress, portKey } from './networks/published-ports.ts';
-import { dependencyNames } from './services/service-options.ts';
+import { dependencyNames } from '../../proto/options/service-options.ts';
 
 export interface ObjectOf {
   cluster: Cluster;

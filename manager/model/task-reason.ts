@@ -3,11 +3,11 @@
  * is no reason for a task that runs as it should.
  */
 
+import { blockingProblem } from '../../proto/networks/node-problems.ts';
 import type { ClusterNode, Service, Task } from '../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal, taskStates } from '../../proto/objects/task-state.ts';
-import { maxReplicasOf } from './cluster-settings.ts';
+import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import { clusterAttachments, hasAddresses } from './networks/network-attachment.ts';
-import { blockingProblem } from './networks/node-obstacles.ts';
 import { startingDependencies, unmetDependencies } from './services/dependencies.ts';
 import { isRecent } from './stored-time.ts';
 import { slotKey } from './tables.ts';

@@ -11,8 +11,8 @@
 
 import { asId, type ServiceId } from '../../proto/objects/ids.ts';
 import type { AutoscaleState, Service, Task } from '../../proto/objects/objects.ts';
+import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import { assertNever } from '../../proto/runtime/errors.ts';
-import { maxReplicasOf } from '../model/cluster-settings.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
 import {
   type AutoscaleOptions,

@@ -11,11 +11,11 @@
 import { asId, type ServiceId } from '../../proto/objects/ids.ts';
 import type { CronRun, CronState, Service } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
-import { maxReplicasOf } from '../model/cluster-settings.ts';
+import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
+import { nextRunAt } from '../../proto/options/cron-schedule.ts';
+import { type CronOptions, cronOptions } from '../../proto/options/service-options.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
-import { nextRunAt } from '../model/services/cron-schedule.ts';
 import { scaleOf } from '../model/services/replica-count.ts';
-import { type CronOptions, cronOptions } from '../model/services/service-options.ts';
 import type { View } from '../model/view.ts';
 import { outcomeOfIteration } from './jobs.ts';
 import { makeContext, type ServiceContext } from './slot/service-context.ts';

@@ -11,6 +11,7 @@ import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import type { ClusterNode, GenericResource, Service, Task } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
+import { serviceOption } from '../../proto/options/service-options.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import type { Change } from '../model/change.ts';
 import {
@@ -20,7 +21,6 @@ import {
   type Reconciliation,
   reconciliation,
 } from '../model/reconciler-interface.ts';
-import { serviceOption } from '../model/services/service-options.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { beganAt } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';

@@ -13,8 +13,9 @@
 import { asId, type NodeId, type ServiceId } from '../../proto/objects/ids.ts';
 import type { Service, Task } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
+import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
+import { cronOptions } from '../../proto/options/service-options.ts';
 import type { Change } from '../model/change.ts';
-import { maxReplicasOf } from '../model/cluster-settings.ts';
 import {
   earlier,
   nothing,
@@ -22,7 +23,6 @@ import {
   type Reconciliation,
   reconciliation,
 } from '../model/reconciler-interface.ts';
-import { cronOptions } from '../model/services/service-options.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { modeName, slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';

@@ -5,9 +5,9 @@
  * both). When no node has resources for the new task, a drained node is emptied all the same after a delay.
  */
 import type { Task } from '../../proto/objects/objects.ts';
+import { serviceOption } from '../../proto/options/service-options.ts';
 import type { Change } from '../model/change.ts';
 import { earlier, nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
-import { serviceOption } from '../model/services/service-options.ts';
 import { slotsAtATime } from './batching.ts';
 import { drainReason, moveOrder } from './slot/disruption.ts';
 import { createTask, type ServiceContext, stopTask } from './slot/service-context.ts';

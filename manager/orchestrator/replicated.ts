@@ -4,8 +4,8 @@
  */
 import { asId, type ServiceId } from '../../proto/objects/ids.ts';
 import type { Service, Task } from '../../proto/objects/objects.ts';
+import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import type { Change } from '../model/change.ts';
-import { maxReplicasOf } from '../model/cluster-settings.ts';
 import {
   earlier,
   nothing,

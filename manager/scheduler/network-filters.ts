@@ -3,14 +3,15 @@
  * Ports published in ingress mode need a node with a routing mesh.
  */
 
+import { canEncrypt, hasRoutingMesh, networkKey } from '../../proto/networks/data-plane.ts';
+import { blockingProblem } from '../../proto/networks/node-problems.ts';
+import { isIngressPort, needsIngress } from '../../proto/networks/published-ports.ts';
 import { dataPlaneMissingLabel } from '../../proto/objects/node-labels.ts';
 import { encryptedOption, type PortConfig } from '../../proto/objects/objects.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
-import { canEncrypt, hasRoutingMesh, networkKey } from '../model/networks/data-plane.ts';
+import { serviceOption } from '../../proto/options/service-options.ts';
 import { type Attachment, clusterAttachments, ingressNetwork } from '../model/networks/network-attachment.ts';
-import { blockingProblem, whyNewPortFails } from '../model/networks/node-obstacles.ts';
-import { isIngressPort, needsIngress } from '../model/networks/published-ports.ts';
-import { serviceOption } from '../model/services/service-options.ts';
+import { whyNewPortFails } from '../model/networks/node-obstacles.ts';
 import type { NodeFilter, PlacementRequest } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
 import { groupBy, hasOrHave, nodes, whyUnable } from './phrases.ts';

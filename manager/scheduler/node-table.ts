@@ -2,10 +2,11 @@
  * The resources, ports and tasks of all nodes, computed from the stored tasks and updated with each event at a cost
  * proportional to the change.
  */
+
+import { type DataPlane, dataPlaneOf, engineOf } from '../../proto/networks/data-plane.ts';
 import type { NetworkId, NodeId, RevisionId, ServiceId, TaskId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, GenericResource, ServiceSpec, Task } from '../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal } from '../../proto/objects/task-state.ts';
-import { type DataPlane, dataPlaneOf, engineOf } from '../model/networks/data-plane.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { isRecent } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';

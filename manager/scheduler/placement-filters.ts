@@ -11,9 +11,9 @@ import {
   explainConstraints,
   matchesConstraints,
   parseConstraints,
-} from '../model/placement-constraint.ts';
-import { privilegesOf } from '../model/services/privilege-grants.ts';
-import { serviceOption } from '../model/services/service-options.ts';
+} from '../../proto/options/placement-constraint.ts';
+import { privilegesOf } from '../../proto/options/privilege-grants.ts';
+import { serviceOption } from '../../proto/options/service-options.ts';
 import type { NodeFilter, PlacementRequest } from './filter-types.ts';
 import {
   locality,

@@ -2,10 +2,11 @@
  * Decides tentatively where waiting tasks go. It counts placed tasks in the node table and undoes that at the end,
  * because the table must match the store. One attempt creates the changes of one proposal.
  */
+
+import { networkKey } from '../../proto/networks/data-plane.ts';
 import type { ServiceSpec, Task } from '../../proto/objects/objects.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Change } from '../model/change.ts';
-import { networkKey } from '../model/networks/data-plane.ts';
 import { slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import type { NodeFilter } from './filter-types.ts';

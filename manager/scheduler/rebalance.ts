@@ -9,9 +9,9 @@
  */
 import { asId, type NodeId, type ServiceId, type TaskId } from '../../proto/objects/ids.ts';
 import type { Service, Task } from '../../proto/objects/objects.ts';
+import { serviceOption } from '../../proto/options/service-options.ts';
 import type { Change } from '../model/change.ts';
 import { nothing, type Reconciler } from '../model/reconciler-interface.ts';
-import { serviceOption } from '../model/services/service-options.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { modeName } from '../model/tables.ts';
 import type { View } from '../model/view.ts';

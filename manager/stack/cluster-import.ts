@@ -4,6 +4,7 @@
  * unchanged, so that a second import changes nothing. Objects that can't be imported are reported with the reason,
  * and so are those that need them; all others are imported.
  */
+import type { ImportSummary, Refusal, StackObjectKind, StackObjectName } from '../../proto/api/stacks.ts';
 import type { ConfigId, NetworkId, NewId, SecretId, StackId } from '../../proto/objects/ids.ts';
 import {
   type ClusterNode,
@@ -19,7 +20,7 @@ import { type Change, newMeta } from '../model/change.ts';
 import { describeSubnetConflict } from '../model/networks/conflicts.ts';
 import { createServiceChanges } from '../model/services/service-changes.ts';
 import type { View } from '../model/view.ts';
-import type { SpecChecks, StackObjectKind, StackObjectName } from './plan.ts';
+import type { SpecChecks } from './plan.ts';
 
 /** The objects to import. They refer to each other by name; ids are those of the other cluster and ignored. */
 export interface ImportedObjects {
@@ -38,23 +39,6 @@ export interface ImportOptions {
   /** The name of the other cluster, for the stacks' source. */
   readonly origin: string;
   readonly check: SpecChecks;
-}
-
-export interface Refusal extends StackObjectName {
-  readonly reason: string;
-}
-
-export interface ImportSummary {
-  readonly created: readonly StackObjectName[];
-  /** Objects whose names exist already. */
-  readonly existing: readonly StackObjectName[];
-  readonly refused: readonly Refusal[];
-  /** Hostnames of nodes that get new labels. */
-  readonly labelled: readonly string[];
-  /** Hostnames without a node. */
-  readonly absent: readonly string[];
-  /** Names of new stacks. */
-  readonly stacks: readonly string[];
 }
 
 /** Decides the whole import. Problems with an object are reported in the summary, not thrown. */

@@ -5,6 +5,8 @@
  * In: the store, the compiled specs. Out: changes and a summary; no changes when nothing differs. All conflicts are
  * found before anything changes, and are reported with their lines.
  */
+import type { StackObjectKind, StackObjectName, StackSummary } from '../../proto/api/stacks.ts';
+import type { CompiledStack } from '../../proto/compose/compose.ts';
 import type { ConfigId, NetworkId, NewId, RevisionId, SecretId, StackId } from '../../proto/objects/ids.ts';
 import {
   type Config,
@@ -19,6 +21,7 @@ import {
   type Stack,
   stackLabel,
 } from '../../proto/objects/objects.ts';
+import { sameServiceSpec, sameValue } from '../../proto/objects/spec-normalization.ts';
 import { type ErrorCode, isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import { fullImageName } from '../../proto/syntax/image-registry.ts';
 import { type Change, newMeta } from '../model/change.ts';
@@ -28,31 +31,13 @@ import { replaceObject, rotateService, withVersions } from '../model/services/co
 import { dependencyCycle, describeCycle } from '../model/services/dependencies.ts';
 import { withAutoscaledReplicas } from '../model/services/replica-count.ts';
 import { createServiceChanges, updateServiceChanges } from '../model/services/service-changes.ts';
-import { sameServiceSpec, sameValue } from '../model/services/spec-normalization.ts';
 import type { View } from '../model/view.ts';
-import type { CompiledStack } from './compose/compose.ts';
 import { withDeployment } from './deployments.ts';
 
 const engineNetworks = new Set(['host', 'none', 'bridge']);
 
 /** SwarmKit's error prefix, which is removed when a message has a file and a line. */
 const swarmKitPrefix = /^rpc error: code = \w+ desc = /;
-
-export type StackObjectKind = 'service' | 'network' | 'secret' | 'config';
-
-export interface StackObjectName {
-  readonly kind: StackObjectKind;
-  readonly name: string;
-}
-
-export interface StackSummary {
-  readonly created: readonly StackObjectName[];
-  readonly updated: readonly StackObjectName[];
-  readonly removed: readonly StackObjectName[];
-  readonly unchanged: readonly StackObjectName[];
-  /** Warnings about the files, and about differences that a deploy can't apply. */
-  readonly warnings: readonly string[];
-}
 
 /** Additional checks of specs. They throw a ShoalError. */
 export interface SpecChecks {

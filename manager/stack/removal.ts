@@ -1,8 +1,9 @@
 /** Removing a stack: what goes with it, and what is in the way. Pure. */
+
+import type { StackObjectName, StackSummary } from '../../proto/api/stacks.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change } from '../model/change.ts';
 import type { View } from '../model/view.ts';
-import type { StackObjectName, StackSummary } from './plan.ts';
 
 /**
  * The changes that remove a stack: its services, secrets, configs, networks and itself. Throws ShoalError

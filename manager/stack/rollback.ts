@@ -3,8 +3,11 @@
  * services that were added since then are removed. Networks, secrets and configs stay unchanged; those that an
  * earlier revision needs must still exist.
  */
+
+import type { StackObjectName, StackSummary } from '../../proto/api/stacks.ts';
 import type { NewId, RevisionId } from '../../proto/objects/ids.ts';
 import type { Service, ServiceSpec, Stack } from '../../proto/objects/objects.ts';
+import { sameServiceSpec } from '../../proto/objects/spec-normalization.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change } from '../model/change.ts';
 import { describePortConflict } from '../model/networks/conflicts.ts';
@@ -12,10 +15,8 @@ import { firstMissing, referencesOf } from '../model/services/object-references.
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { withCurrentReplicas } from '../model/services/replica-count.ts';
 import { createServiceChanges, updateServiceChanges } from '../model/services/service-changes.ts';
-import { sameServiceSpec } from '../model/services/spec-normalization.ts';
 import type { View } from '../model/view.ts';
 import { deploymentsOf, withDeployment } from './deployments.ts';
-import type { StackObjectName, StackSummary } from './plan.ts';
 
 export interface RollbackOptions {
   readonly by: string;

@@ -6,12 +6,13 @@
  * both checked before writing may conflict. Addresses released recently are kept, as somebody may still send to
  * them.
  */
+
+import { portKey } from '../../proto/networks/published-ports.ts';
 import type { NetworkId, ServiceId } from '../../proto/objects/ids.ts';
 import { vxlanIdListOption } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import { type Family, familyOf, hostOf } from '../../proto/syntax/ip-address.ts';
 import { ShardedMap } from '../event-loop/sharded-map.ts';
-import { portKey } from '../model/networks/published-ports.ts';
 import type { AnyObject, Kind, ObjectOf } from '../model/tables.ts';
 import { addressCooldownMs, type ClaimsView, type Holder } from '../model/view.ts';
 

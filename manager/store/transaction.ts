@@ -2,10 +2,11 @@
  * One log entry being applied: the result of its changes, one after the other, without touching the store. A
  * refused entry is discarded, so nothing has to be undone.
  */
+
+import { portKey } from '../../proto/networks/published-ports.ts';
 import type { TaskId } from '../../proto/objects/ids.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import { type ApplyResult, type Change, mayBecomeDesired, monotonicTaskFields } from '../model/change.ts';
-import { portKey } from '../model/networks/published-ports.ts';
 import {
   addedReferences,
   type ReferredKind,

@@ -53,3 +53,16 @@ export interface AuditedChange {
   readonly Name: string;
   readonly Difference: readonly string[];
 }
+
+/** Kinds of access to the hosts. */
+export const hostGrants = [
+  'bind-mounts',
+  'docker-socket',
+  'engine',
+  'host-network',
+  'log-drivers',
+  'privileges',
+] as const;
+
+/** The grant `KIND:NAME` lets a user's services use such an object outside of the user's stacks. */
+export const sharedKinds = ['network', 'secret', 'config', 'volume'] as const;

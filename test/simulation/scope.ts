@@ -3,8 +3,9 @@
  * cost most, and many short runs find bugs sooner than a few long ones. Each run leaves out some kinds of faults, so
  * that no kind always hides another.
  */
-import { returnWithinLabel } from '../../manager/ca/re-enrolment.ts';
+
 import type { SwarmSpec } from '../../proto/objects/objects.ts';
+import { returnWithinLabel } from '../../proto/options/cluster-settings.ts';
 import { oldFormats } from '../manager/formats/formats.ts';
 import { seededRandom } from './effects/random.ts';
 

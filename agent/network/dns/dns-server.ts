@@ -8,15 +8,10 @@ import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { createConnection, createServer, type Server, type Socket as TcpSocket } from 'node:net';
 import packet from 'dns-packet';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
+import { dnsServerPort } from '../../../proto/options/ports.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
-import {
-  type DesiredDataPlane,
-  dnsServerPort,
-  emptyDataPlane,
-  isIpv6,
-  nameserversOf,
-} from '../desired-state.ts';
+import { type DesiredDataPlane, emptyDataPlane, isIpv6, nameserversOf } from '../desired-state.ts';
 import { encodeAnswer, encodeFailure, isFailure, typeOf } from './dns-messages.ts';
 import { type ContainerKind, DnsZone, type LocalContainer } from './dns-zone.ts';
 import { HostResolver } from './host-resolver.ts';

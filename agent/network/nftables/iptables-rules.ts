@@ -4,7 +4,9 @@
  * rules when they restart, and flushing the table leaves a policy that drops everything, so every reconciliation checks
  * both. Where a built-in chain drops nothing we add nothing, because iptables would leave a table behind.
  */
-import { bridgeName, type DesiredDataPlane, dnsServerPort } from '../desired-state.ts';
+
+import { dnsServerPort } from '../../../proto/options/ports.ts';
+import { bridgeName, type DesiredDataPlane } from '../desired-state.ts';
 import { tunnelPattern } from '../overlay/wireguard.ts';
 
 export const forwardChain = 'SHOAL-FORWARD';

@@ -5,8 +5,10 @@
  * serve; ports that another program has are left out. One change runs at a time. While the programmed rules
  * are known only the differences are worked out, otherwise they are read from the kernel.
  */
+
+import { dnsServerPort } from '../../../proto/options/ports.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
-import { type DesiredDataPlane, dnsServerPort, nameserversOf, type PublishedPort } from '../desired-state.ts';
+import { type DesiredDataPlane, nameserversOf, type PublishedPort } from '../desired-state.ts';
 import type { Kernel } from '../kernel/kernel.ts';
 import { PortReservations, portKey } from '../proxy/port-reservations.ts';
 import { bothFamilies, isProxied, type ListeningPort, proxiedPortsOfMesh } from '../proxy/proxied-ports.ts';

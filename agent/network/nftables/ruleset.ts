@@ -10,12 +10,13 @@
  * Rules are written as nft lists them (numbers instead of names), so that they can be compared with the
  * kernel's.
  */
+
+import { dnsServerPort } from '../../../proto/options/ports.ts';
 import {
   bridgeName,
   type DesiredDataPlane,
   type DesiredNetwork,
   type DesiredService,
-  dnsServerPort,
   isIpv6,
   nameserversOf,
   type PublishedPort,

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createTar } from 'nanotar';
-import type { IssuedResponse } from '../../../manager/api/extensions/users.ts';
+import type { IssuedResponse } from '../../../proto/api/users.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 
 /** The archive that `docker context import` reads. */

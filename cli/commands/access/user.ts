@@ -1,9 +1,8 @@
 /** shoal user: who may use the cluster from other machines, and with which rights. */
 import { rmSync, writeFileSync } from 'node:fs';
 import { type Command, Option } from 'commander';
-import type { IssuedResponse, UserResponse } from '../../../manager/api/extensions/users.ts';
-import { hostGrants, sharedKinds } from '../../../manager/model/access/grants.ts';
-import { type UserRole, userRoles } from '../../../proto/objects/access.ts';
+import type { IssuedResponse, UserResponse } from '../../../proto/api/users.ts';
+import { hostGrants, sharedKinds, type UserRole, userRoles } from '../../../proto/objects/access.ts';
 import { newTokenSecret } from '../../../proto/pki/credentials.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, collect, listOptions } from '../../client/command-context.ts';

@@ -1,6 +1,6 @@
 /** shoal service history and shoal stack history, and the rollback to a revision. */
 import type { Command } from 'commander';
-import type { HistoryEntry } from '../../../manager/api/extensions/history.ts';
+import type { HistoryEntry } from '../../../proto/api/services.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { type Context, listOptions } from '../../client/command-context.ts';
 import { retryOnConflict } from '../../client/conflict-retry.ts';

@@ -1,7 +1,7 @@
 /** shoal service create and update: turn flags into a spec, send it and wait for the service. */
 import { type Command, Option } from 'commander';
-import { canonicalServiceSpec, sameValue } from '../../../manager/model/services/spec-normalization.ts';
 import type { ServiceMode, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { canonicalServiceSpec, sameValue } from '../../../proto/objects/spec-normalization.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import { type Context, collect } from '../../client/command-context.ts';
 import { registryAuthHeaders } from '../../client/registry-auth.ts';

@@ -1,6 +1,6 @@
 /** Reads a service, changes its spec, writes it back and waits until it has converged: what commands that change one share. */
 import type { Command } from 'commander';
-import type { PlannedService } from '../../../manager/api/http/plans.ts';
+import type { PlannedService } from '../../../proto/api/services.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import type { Context } from '../../client/command-context.ts';
 import { retryOnConflict } from '../../client/conflict-retry.ts';

@@ -1,6 +1,6 @@
 /** shoal task why and shoal service why: the history of tasks, and the reasons for their states. */
 import type { Command } from 'commander';
-import type { ServiceWhy, TaskWhy } from '../../../manager/api/extensions/why.ts';
+import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
 import type { Context } from '../../client/command-context.ts';
 import { parseCount } from '../../flags/value-parsers.ts';
 import {

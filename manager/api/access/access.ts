@@ -5,13 +5,13 @@
 import type { IncomingMessage } from 'node:http';
 import { unescape as decodeParameter } from 'node:querystring';
 import type { Duplex } from 'node:stream';
+import { isFromOtherSite } from '../../../proto/api/request-origin.ts';
 import type { Caller } from '../../../proto/objects/access.ts';
+import { sameValue } from '../../../proto/objects/spec-normalization.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { refusalOfExec } from '../../model/access/change-rights.ts';
-import { sameValue } from '../../model/services/spec-normalization.ts';
 import type { ApiHost } from '../api-host.ts';
 import { unrestrictedCluster } from '../http/request.ts';
-import { isFromOtherSite } from '../http/request-origin.ts';
 import { readTarget } from '../request-routing.ts';
 import type { AuditTrail } from './audit-trail.ts';
 import { authenticate } from './authentication.ts';

@@ -9,10 +9,10 @@ import { type Request, type RequestHandler, type Response, Router } from 'expres
 import type { ExecCommand } from '../../../proto/objects/exec-command.ts';
 import { asId, type TaskId } from '../../../proto/objects/ids.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
+import { requireGrants } from '../../../proto/options/privilege-grants.ts';
 import { waitForDrain } from '../../../proto/rpc/backpressure.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ExecOutput, TaskExec } from '../../exec/task-exec.ts';
-import { requireGrants } from '../../model/services/privilege-grants.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { refuseConnection } from '../engine/hijack.ts';

@@ -1,5 +1,7 @@
 /** /services/{id}/history, /stacks/{name}/history and rollbacks to an entry of either. Not part of Docker's API. */
+
 import { Router } from 'express';
+import type { HistoryEntry } from '../../../proto/api/services.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { updateServiceChanges } from '../../model/services/service-changes.ts';
 import { deploymentsOf, inferredDeployments } from '../../stack/deployments.ts';
@@ -18,17 +20,6 @@ import {
 } from '../http/request.ts';
 import { acceptServiceSpec, checkAllowed } from '../validation/spec-validation.ts';
 import { stackSummaryAnswer } from './stacks.ts';
-
-/** One change of a service, or one deployment of a stack. Responses list the newest first. */
-export interface HistoryEntry {
-  /** The number of the revision or deployment; 0 when only the stack's services have a record of it. */
-  readonly Number: number;
-  readonly At: string;
-  readonly By: string;
-  readonly What: string;
-  /** Whether a rollback to it is possible. */
-  readonly IsKept: boolean;
-}
 
 export function historyRoutes(host: ApiHost): Router {
   const routes = Router();

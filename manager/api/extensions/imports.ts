@@ -1,10 +1,10 @@
 /** /swarm/import: creates the objects of another cluster here, in one log entry. Not part of Docker's API. */
 import { Router, raw } from 'express';
 import * as z from 'zod';
+import type { Refusal, StackObjectKind } from '../../../proto/api/stacks.ts';
 import type { Labels } from '../../../proto/objects/objects.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
-import { type ImportedObjects, planImport, type Refusal } from '../../stack/cluster-import.ts';
-import type { StackObjectKind } from '../../stack/plan.ts';
+import { type ImportedObjects, planImport } from '../../stack/cluster-import.ts';
 import type { ApiHost } from '../api-host.ts';
 import { commit, idMaker, jsonBody, managedCluster } from '../http/request.ts';
 import { readConfigSpec, readNetworkSpec, readSecretSpec } from '../validation/cluster-schema.ts';

@@ -2,7 +2,9 @@
  * /networks/{id}/endpoints: the tasks that are reachable on a network, and which nodes have programmed them.
  * /nodes/{id}/network-difference: what a node's kernel lacks of the desired state. Not part of Docker's API.
  */
+
 import { Router } from 'express';
+import type { NetworkDifference, NetworkEndpoints, Programming } from '../../../proto/api/networks.ts';
 import type { OverlayEndpoint } from '../../../proto/generated/shoal/v1/OverlayEndpoint.ts';
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
 import type { ProgrammedNode } from '../../../proto/generated/shoal/v1/ProgrammedNode.ts';
@@ -13,56 +15,6 @@ import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup, lookupNode } from '../http/lookup.ts';
 import { managedCluster, pathOf } from '../http/request.ts';
-
-/** Names of the nodes that have programmed something, and of those that are up and have not yet. */
-interface Programming {
-  /** The update that sent its present state to the nodes; 0 when none has yet. */
-  readonly Version: number;
-  readonly Programmed: readonly string[];
-  readonly Missing: readonly string[];
-}
-
-export interface NetworkEndpoints {
-  readonly Nodes: readonly {
-    readonly ID: string;
-    readonly Name: string;
-    /** The node's own addresses on the network. */
-    readonly Addresses: readonly string[];
-    /** The last update that it has programmed; 0 when unknown. */
-    readonly Version: number;
-    /** `silent`: the node is up, but its data plane is not connected to the leader. */
-    readonly State: 'current' | 'behind' | 'silent' | 'down';
-    readonly Problems: readonly string[];
-  }[];
-  readonly Services: readonly (Programming & {
-    readonly ID: string;
-    readonly Name: string;
-    /** None in dnsrr mode. */
-    readonly VirtualAddresses: readonly string[];
-    readonly Ports: readonly string[];
-  })[];
-  readonly Endpoints: readonly (Programming & {
-    /** web.1 */
-    readonly Name: string;
-    readonly Service: string;
-    readonly TaskID: string;
-    readonly Node: string;
-    readonly Addresses: readonly string[];
-    /** `draining`: gets no new connections. */
-    readonly State: 'serving' | 'draining';
-  })[];
-}
-
-export interface NetworkDifference {
-  readonly Node: string;
-  /** The last update that was sent to the node; 0 when none was. */
-  readonly Version: number;
-  /**
-   * What the node would run now, in order: lines of nft, ip, bridge, wg, sysctl and iptables. Empty when nothing
-   * differs.
-   */
-  readonly Operations: readonly string[];
-}
 
 export function networkEndpointRoutes(host: ApiHost): Router {
   const routes = Router();

@@ -4,24 +4,28 @@
  * end. A real DNS query and real connections then test what these report (trace-probes.ts).
  */
 import { Router } from 'express';
+import {
+  type NetworkTrace,
+  nameOf,
+  outcomeOf,
+  type TraceEnd,
+  type TraceStep,
+} from '../../../proto/api/network-trace.ts';
 import type { TraceStep as WireStep } from '../../../proto/generated/shoal/v1/TraceStep.ts';
 import type { TraceTarget } from '../../../proto/generated/shoal/v1/TraceTarget.ts';
 import type { TraceWay } from '../../../proto/generated/shoal/v1/TraceWay.ts';
+import { isIngressPort } from '../../../proto/networks/published-ports.ts';
 import type { NetworkId, NodeId, TaskId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Service, Task } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import { clusterAttachments } from '../../model/networks/network-attachment.ts';
-import { isIngressPort } from '../../model/networks/published-ports.ts';
 import { reasonOf } from '../../model/task-reason.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost, DataPlanes } from '../api-host.ts';
 import { lookupNode, lookupTask } from '../http/lookup.ts';
 import { looseFlag, managedCluster, pathOf, query, scopeOf } from '../http/request.ts';
 import { probeFromOutside, probeFromTask } from './trace/trace-probes.ts';
-import { type NetworkTrace, nameOf, outcomeOf, type TraceEnd, type TraceStep } from './trace/trace-result.ts';
-
-export type { NetworkTrace, TraceStep };
 
 /** The target of a connection, with the name as the task would look it up. */
 interface TraceTo {

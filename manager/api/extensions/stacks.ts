@@ -3,12 +3,13 @@
  * no object of its own, only labels on its services and other objects; it is listed and removed in the same way.
  */
 import { type Request, Router } from 'express';
+import type { StackObjectName, StackSummary } from '../../../proto/api/stacks.ts';
+import { type CompiledStack, checkStackName } from '../../../proto/compose/compose.ts';
 import { type Labels, type ServiceSpec, type Stack, stackLabel } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Change } from '../../model/change.ts';
 import type { View } from '../../model/view.ts';
-import { type CompiledStack, checkStackName } from '../../stack/compose/compose.ts';
-import { planStack, type StackObjectName, type StackSummary } from '../../stack/plan.ts';
+import { planStack } from '../../stack/plan.ts';
 import { removeStack } from '../../stack/removal.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { planOf, requirePlan } from '../http/plans.ts';

@@ -1,29 +1,18 @@
 /** /users: who may use the API over TCP, and with which rights. Not part of Docker's API. */
+
 import { type Request, Router } from 'express';
 import * as z from 'zod';
-import { type Caller, type User, userRoles } from '../../../proto/objects/access.ts';
+import type { IssuedResponse, UserResponse } from '../../../proto/api/users.ts';
+import { checkStackName } from '../../../proto/compose/compose.ts';
+import { type Caller, hostGrants, sharedKinds, type User, userRoles } from '../../../proto/objects/access.ts';
 import type { Cluster } from '../../../proto/objects/objects.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { signUserCertificate } from '../../ca/user-certificates.ts';
-import { hostGrants, isGrant, sharedKinds } from '../../model/access/grants.ts';
-import { checkStackName } from '../../stack/compose/compose.ts';
+import { isGrant } from '../../model/access/grants.ts';
 import type { ApiHost } from '../api-host.ts';
 import { clusterObject } from '../http/lookup.ts';
 import { jsonBody, managedCluster, pathOf, scopeOf } from '../http/request.ts';
 import { check } from '../validation/fields.ts';
-
-export interface UserResponse extends Omit<User, 'Certificate'> {
-  readonly ExpiresAt: string;
-  /** The user's client still trusts a root that was replaced. */
-  readonly HasFormerRoot: boolean;
-}
-
-/** What a user's client needs besides its key, which never leaves it. */
-export interface IssuedResponse extends UserResponse {
-  readonly Certificate: string;
-  readonly TrustRoot: string;
-  readonly Warnings: readonly string[];
-}
 
 /** How this daemon serves the API over TCP. */
 export interface TcpService {

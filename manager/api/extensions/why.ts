@@ -1,5 +1,7 @@
 /** /tasks/{id}/why and /services/{id}/why: the reasons for what tasks do. Not part of Docker's API. */
+
 import { Router } from 'express';
+import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import { explainUpdate } from '../../model/services/update-progress.ts';
@@ -8,36 +10,6 @@ import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup, lookupTask } from '../http/lookup.ts';
 import { managedCluster, pathOf } from '../http/request.ts';
-
-/** The history of a task, and the reason for its present state. */
-export interface TaskWhy {
-  readonly ID: string;
-  /** `web.1`, or `web.NODEID` for a global service. */
-  readonly Name: string;
-  readonly Node: string;
-  readonly State: string;
-  readonly DesiredState: string;
-  /** Empty for a task that runs as desired. */
-  readonly Reason: string;
-  readonly Timeline: readonly {
-    readonly At: string;
-    readonly State: string;
-    readonly DesiredState: string;
-    readonly Node?: string;
-    readonly Text: string;
-  }[];
-}
-
-export interface ServiceWhy {
-  readonly ID: string;
-  readonly Name: string;
-  /**
-   * What the service as a whole waits for (its update's message, dependencies), and what nodes are not able to do for
-   * it.
-   */
-  readonly Reasons: readonly string[];
-  readonly Tasks: readonly TaskWhy[];
-}
 
 const reportedClockDifferenceMs = 60_000;
 

@@ -1,5 +1,7 @@
 /** Plans: what a change would do, and a version by which a later deploy can require that it still does the same. */
+
 import { createHash } from 'node:crypto';
+import type { Plan, ServicePreview } from '../../../proto/api/services.ts';
 import type { SecretId } from '../../../proto/objects/ids.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -7,16 +9,7 @@ import type { Change } from '../../model/change.ts';
 import { withVersions } from '../../model/services/config-secret-versions.ts';
 import { differencesOf } from '../../model/services/spec-diff.ts';
 import type { View } from '../../model/view.ts';
-import type { ManagedCluster, ServicePreview } from '../api-host.ts';
-
-/** A service that changes, with the differences between its specs. */
-export type PlannedService = ServicePreview & { readonly Differences: readonly string[] };
-
-export interface Plan {
-  /** Identifies everything in the plan except the nodes, which are decided only when tasks are placed. */
-  readonly Version: string;
-  readonly Services: readonly PlannedService[];
-}
+import type { ManagedCluster } from '../api-host.ts';
 
 const versionLength = 16;
 

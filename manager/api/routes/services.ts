@@ -2,6 +2,7 @@
 import { type Request, Router } from 'express';
 import type { Service, ServiceMode } from '../../../proto/objects/objects.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
+import { cronOptions } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Random } from '../../../proto/runtime/runtime.ts';
 import type { Change } from '../../model/change.ts';
@@ -10,7 +11,6 @@ import {
   type ServiceUpdate,
   updateServiceChanges,
 } from '../../model/services/service-changes.ts';
-import { cronOptions } from '../../model/services/service-options.ts';
 import { modeName } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';

@@ -1,14 +1,14 @@
 /** /swarm: the cluster's settings, and this node's membership in it. */
 import { type Request, Router } from 'express';
 import type { Cluster, Labels, SwarmSpec } from '../../../proto/objects/objects.ts';
+import { checkClusterSettings } from '../../../proto/options/cluster-settings.ts';
+import { allowLabel, readGrants } from '../../../proto/options/privilege-grants.ts';
 import { lockedMessage } from '../../../proto/pki/credentials.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Random } from '../../../proto/runtime/runtime.ts';
 import { readReturnWithinMs } from '../../ca/re-enrolment.ts';
 import { beginRotation } from '../../ca/rotation.ts';
 import { withRotated } from '../../ca/tokens.ts';
-import { checkClusterSettings } from '../../model/cluster-settings.ts';
-import { allowLabel, readGrants } from '../../model/services/privilege-grants.ts';
 import type { ApiHost, SwarmInitRequest } from '../api-host.ts';
 import { initForVersion } from '../http/api-versions.ts';
 import { clusterObject } from '../http/lookup.ts';

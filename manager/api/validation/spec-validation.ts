@@ -3,6 +3,12 @@
  * control API. A spec that passes is ready to be stored, with its networks resolved to ids.
  */
 import { isIP } from 'node:net';
+import {
+  isIngressPort,
+  mostPorts,
+  needsIngress,
+  openPorts,
+} from '../../../proto/networks/published-ports.ts';
 import type { ServiceId } from '../../../proto/objects/ids.ts';
 import type {
   ConfigSpec,
@@ -13,23 +19,22 @@ import type {
   TaskSpec,
   UpdateConfig,
 } from '../../../proto/objects/objects.ts';
-import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { maxReplicasOf } from '../../model/cluster-settings.ts';
-import { describePortConflict } from '../../model/networks/conflicts.ts';
-import { ingressNetwork } from '../../model/networks/network-attachment.ts';
-import { isIngressPort, mostPorts, needsIngress, openPorts } from '../../model/networks/published-ports.ts';
-import { parseConstraints } from '../../model/placement-constraint.ts';
-import { checkAutoscale } from '../../model/services/autoscaling.ts';
-import { withoutNumber } from '../../model/services/config-secret-versions.ts';
-import { dependencyCycle, describeCycle } from '../../model/services/dependencies.ts';
-import { privilegesOf, requireGrants } from '../../model/services/privilege-grants.ts';
-import { scaleFault } from '../../model/services/replica-count.ts';
+import { storedSpec } from '../../../proto/objects/spec-normalization.ts';
+import { maxReplicasOf } from '../../../proto/options/cluster-settings.ts';
+import { parseConstraints } from '../../../proto/options/placement-constraint.ts';
+import { privilegesOf, requireGrants } from '../../../proto/options/privilege-grants.ts';
 import {
   checkOptionsForMode,
   readServiceOptions,
   serviceOption,
-} from '../../model/services/service-options.ts';
-import { storedSpec } from '../../model/services/spec-normalization.ts';
+} from '../../../proto/options/service-options.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { describePortConflict } from '../../model/networks/conflicts.ts';
+import { ingressNetwork } from '../../model/networks/network-attachment.ts';
+import { checkAutoscale } from '../../model/services/autoscaling.ts';
+import { withoutNumber } from '../../model/services/config-secret-versions.ts';
+import { dependencyCycle, describeCycle } from '../../model/services/dependencies.ts';
+import { scaleFault } from '../../model/services/replica-count.ts';
 import type { View } from '../../model/view.ts';
 import { lookup } from '../http/lookup.ts';
 import { predefinedNetworks } from '../http/object-responses.ts';

@@ -5,11 +5,11 @@
  */
 import type { Attachment } from '../../../proto/generated/shoal/v1/Attachment.ts';
 import type { AttachmentRequest } from '../../../proto/generated/shoal/v1/AttachmentRequest.ts';
+import { canEncrypt, dataPlaneOf } from '../../../proto/networks/data-plane.ts';
 import { asId, type NetworkId, type NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, ContainerAttachment, Network } from '../../../proto/objects/objects.ts';
 import { encryptedOption } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import { canEncrypt, dataPlaneOf } from '../../model/networks/data-plane.ts';
 import type { View } from '../../model/view.ts';
 import type { StatusChange } from '../status-batch.ts';
 

@@ -13,13 +13,13 @@ import type { OverlayNetwork } from '../../../proto/generated/shoal/v1/OverlayNe
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
 import type { ProgrammedNode } from '../../../proto/generated/shoal/v1/ProgrammedNode.ts';
 import type { ProgrammedResponse } from '../../../proto/generated/shoal/v1/ProgrammedResponse.ts';
+import { dataPlaneOf, hasDataPlane, isProxy, whyNotQueryable } from '../../../proto/networks/data-plane.ts';
 import type { NetworkId, NodeId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
 import { dataPathLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode, Task } from '../../../proto/objects/objects.ts';
 import type { Sink, StreamHandle } from '../../../proto/rpc/grpc-stream.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
-import { dataPlaneOf, hasDataPlane, isProxy, whyNotQueryable } from '../../model/networks/data-plane.ts';
 import type { Commit, StoreEvent } from '../../model/store-event.ts';
 import type { View } from '../../model/view.ts';
 import { Coalescer } from '../coalescer.ts';

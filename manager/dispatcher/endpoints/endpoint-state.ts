@@ -10,6 +10,8 @@ import type { OverlayEndpoint } from '../../../proto/generated/shoal/v1/OverlayE
 import type { OverlayNetwork } from '../../../proto/generated/shoal/v1/OverlayNetwork.ts';
 import type { OverlayPeer } from '../../../proto/generated/shoal/v1/OverlayPeer.ts';
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
+import { dataPlaneOf, hasDataPlane, isProxy } from '../../../proto/networks/data-plane.ts';
+import { isIngressPort } from '../../../proto/networks/published-ports.ts';
 import type { NetworkId, ServiceId } from '../../../proto/objects/ids.ts';
 import { dataPathLabel } from '../../../proto/objects/node-labels.ts';
 import {
@@ -22,12 +24,10 @@ import {
   vxlanIdListOption,
 } from '../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
 import { expand } from '../../../proto/syntax/template.ts';
-import { dataPlaneOf, hasDataPlane, isProxy } from '../../model/networks/data-plane.ts';
 import { clusterAttachments, ingressNetwork } from '../../model/networks/network-attachment.ts';
 import { whyNewPortFails } from '../../model/networks/node-obstacles.ts';
-import { isIngressPort } from '../../model/networks/published-ports.ts';
-import { serviceOption } from '../../model/services/service-options.ts';
 import type { View } from '../../model/view.ts';
 import { withTrafficWeights } from './traffic-split.ts';
 

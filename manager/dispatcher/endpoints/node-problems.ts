@@ -10,9 +10,9 @@ import { rangeOf } from '../../../proto/networks/host-overlap.ts';
 import { type HostNetwork, hostNetworkKinds, maxHostNetworks } from '../../../proto/objects/host-networks.ts';
 import { asId, type NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, NodeProblem } from '../../../proto/objects/objects.ts';
+import { sameValue } from '../../../proto/objects/spec-normalization.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
-import { sameValue } from '../../model/services/spec-normalization.ts';
 import type { View } from '../../model/view.ts';
 import type { StatusChange } from '../status-batch.ts';
 

@@ -6,7 +6,7 @@
 import type { OverlayEndpoint } from '../../../proto/generated/shoal/v1/OverlayEndpoint.ts';
 import type { TaskId } from '../../../proto/objects/ids.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
-import { serviceOption } from '../../model/services/service-options.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
 import type { View } from '../../model/view.ts';
 
 /** `endpoints` with weights that give the new revision its share of the connections. */

@@ -10,12 +10,12 @@ import {
   stackLabel,
   type Task,
 } from '../../../proto/objects/objects.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
 import { registryOf } from '../../../proto/syntax/image-registry.ts';
 import type { Change } from '../change.ts';
 import { networkOfTarget } from '../networks/network-attachment.ts';
 import { withoutNumber } from '../services/config-secret-versions.ts';
 import { referencesOf } from '../services/object-references.ts';
-import { serviceOption } from '../services/service-options.ts';
 import { type AnyObject, type Kind, nameOf } from '../tables.ts';
 import type { View } from '../view.ts';
 import { hostAccessOfNetwork, hostAccessOfService, type Need } from './grants.ts';

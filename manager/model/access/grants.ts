@@ -1,20 +1,9 @@
 /** Grants: what a user with the role `deploy` may do beyond the own stacks, and which of them a spec needs. */
+import { hostGrants, sharedKinds } from '../../../proto/objects/access.ts';
 import type { Mount, NetworkSpec, ServiceSpec } from '../../../proto/objects/objects.ts';
-import { grantsFor, privilegesOf } from '../services/privilege-grants.ts';
+import { grantsFor, privilegesOf } from '../../../proto/options/privilege-grants.ts';
 
-/** Kinds of access to the hosts. */
-export const hostGrants = [
-  'bind-mounts',
-  'docker-socket',
-  'engine',
-  'host-network',
-  'log-drivers',
-  'privileges',
-] as const;
 type HostGrant = (typeof hostGrants)[number];
-
-/** The grant `KIND:NAME` lets a user's services use such an object outside of the user's stacks. */
-export const sharedKinds = ['network', 'secret', 'config', 'volume'] as const;
 
 export function isGrant(text: string): boolean {
   const kind = /^(\w+):\S+$/.exec(text)?.[1];

@@ -1,10 +1,10 @@
 /** Describes conflicts of published ports and of subnets. Pure. */
 import { overlapWithHost } from '../../../proto/networks/host-overlap.ts';
+import { isIngressPort, portKey } from '../../../proto/networks/published-ports.ts';
 import type { NetworkId, ServiceId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, NetworkSpec, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { formatSubnet, overlaps, subnetsOf } from '../../../proto/syntax/ip-address.ts';
 import type { View } from '../view.ts';
-import { isIngressPort, portKey } from './published-ports.ts';
 
 /**
  * Describes, with Docker's message, a port of `spec` that another service publishes already; undefined when there

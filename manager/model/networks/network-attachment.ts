@@ -2,10 +2,11 @@
  * Determines the networks of a service's tasks on which the cluster assigns addresses. Used by the allocator (which
  * address) and the scheduler (whether and where a task may be placed).
  */
+
+import { needsIngress } from '../../../proto/networks/published-ports.ts';
 import { asId, type NetworkId } from '../../../proto/objects/ids.ts';
 import type { Network, NetworkAttachmentConfig, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import type { View } from '../view.ts';
-import { needsIngress } from './published-ports.ts';
 
 /** Networks that every engine has by default and that are no objects of the cluster. */
 const predefinedNames = new Set(['host', 'none', 'bridge']);

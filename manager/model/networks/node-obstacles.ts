@@ -1,41 +1,9 @@
-/** What the problems that nodes report mean for tasks: which node can't run them, and which port no node can publish. Pure. */
-import type { NetworkId, ServiceId } from '../../../proto/objects/ids.ts';
-import type { ClusterNode, NodeProblem, Service, Task } from '../../../proto/objects/objects.ts';
+/** Holds back the tasks of a service when no node can publish one of its new ports. Pure. */
+import { whyUnpublished } from '../../../proto/networks/node-problems.ts';
+import { isIngressPort, needsIngress, portKey } from '../../../proto/networks/published-ports.ts';
+import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import type { View } from '../view.ts';
-import { dataPlaneOf, hasRoutingMesh, isProxy } from './data-plane.ts';
-import { isIngressPort, needsIngress, portKey } from './published-ports.ts';
-
-/** The problem because of which a node gets no tasks that use `networks`; undefined when it has none. */
-export function blockingProblem(
-  { Problems }: Pick<ClusterNode, 'Problems'>,
-  networks: readonly NetworkId[],
-): NodeProblem | undefined {
-  if (networks.length === 0) return undefined;
-  return Problems?.find(
-    ({ BlocksTasks, NetworkID }) => BlocksTasks && (NetworkID === undefined || networks.includes(NetworkID)),
-  );
-}
-
-/**
- * Why no node can publish the port `key` (`tcp/8080`) of a service; undefined when one can, or has not reported yet.
- * `ingress`: the id of the ingress network, in a list that is empty without one.
- */
-export function whyUnpublished(
-  nodes: readonly ClusterNode[],
-  service: ServiceId,
-  key: string,
-  ingress: readonly NetworkId[],
-): string | undefined {
-  let reason: string | undefined;
-  for (const node of nodes) {
-    if (node.Status.State === 'down' || !(hasRoutingMesh(dataPlaneOf(node)) || isProxy(node))) continue;
-    const problem = node.Problems?.find(({ ServiceID, Port }) => ServiceID === service && Port === key);
-    if (problem) reason ??= `on node ${node.Description.Hostname || node.ID}, ${problem.Message}`;
-    else if (!blockingProblem(node, ingress)) return undefined;
-  }
-  return reason && `no node can publish a port of the service: ${reason}`;
-}
 
 /**
  * Why a service's tasks must not start: no node can publish one of its new ports. A port with which a task has run

@@ -4,15 +4,15 @@
  */
 import type { TaskId } from '../../../proto/objects/ids.ts';
 import type { Labels, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
-import { ShoalError } from '../../../proto/runtime/errors.ts';
-import type { View } from '../view.ts';
 import {
   namesOfDependency,
   optionLabel,
   optionPrefix,
   type ServiceOptions,
   serviceOption,
-} from './service-options.ts';
+} from '../../../proto/options/service-options.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import type { View } from '../view.ts';
 
 /** How often agents measure, and each service is evaluated. */
 export const measureEveryMs = 5_000;

@@ -3,9 +3,10 @@
  * the new task first, each then waits for the other. The scheduler writes this into the new task's error, and the
  * update acts on it.
  */
+
+import { isIngressPort } from '../../../proto/networks/published-ports.ts';
 import type { ServiceSpec, Task } from '../../../proto/objects/objects.ts';
-import { isIngressPort } from '../networks/published-ports.ts';
-import { matchesConstraints, parseConstraints } from '../placement-constraint.ts';
+import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { modeName } from '../tables.ts';
 import type { View } from '../view.ts';
 

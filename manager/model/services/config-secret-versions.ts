@@ -12,11 +12,11 @@ import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { Config, Secret, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import type { Rotation } from '../../../proto/options/rotation.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Change, newMeta } from '../change.ts';
 import type { View } from '../view.ts';
 import { type Author, updateServiceChanges } from './service-changes.ts';
-import { serviceOption } from './service-options.ts';
 
 export type DataKind = 'config' | 'secret';
 type DataObject = Config | Secret;

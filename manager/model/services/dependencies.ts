@@ -14,11 +14,11 @@
  */
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { compareTaskStates } from '../../../proto/objects/task-state.ts';
+import { type Dependency, namesOfDependency, serviceOption } from '../../../proto/options/service-options.ts';
 import { assertNever } from '../../../proto/runtime/errors.ts';
 import { modeName, slotKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { dirtyTest } from './dirty-task.ts';
-import { type Dependency, namesOfDependency, serviceOption } from './service-options.ts';
 
 /**
  * What the dependencies are needed for: starting a task; an update, which may require updated dependencies; or a

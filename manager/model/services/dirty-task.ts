@@ -8,10 +8,10 @@
  */
 import type { RevisionId } from '../../../proto/objects/ids.ts';
 import type { ContainerSpec, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
-import { matchesConstraints, parseConstraints } from '../placement-constraint.ts';
+import { canonicalServiceSpec, sameValue } from '../../../proto/objects/spec-normalization.ts';
+import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
+import { privilegesOf } from '../../../proto/options/privilege-grants.ts';
 import type { View } from '../view.ts';
-import { privilegesOf } from './privilege-grants.ts';
-import { canonicalServiceSpec, sameValue } from './spec-normalization.ts';
 
 type Difference = 'none' | 'placement' | 'container';
 

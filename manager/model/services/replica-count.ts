@@ -4,9 +4,9 @@
  * an image is changed; another number does. Pure.
  */
 import type { Service, ServiceMode, ServiceSpec } from '../../../proto/objects/objects.ts';
-import { highestMaxReplicas } from '../cluster-settings.ts';
+import { highestMaxReplicas } from '../../../proto/options/cluster-settings.ts';
+import { optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
 import { autoscaleOptions } from './autoscaling.ts';
-import { optionLabel, serviceOption } from './service-options.ts';
 
 /** `spec`, the new one of `service`, with the present number of tasks, unless it asks for a new number. */
 export function withAutoscaledReplicas(service: Service, spec: ServiceSpec): ServiceSpec {

@@ -5,6 +5,8 @@
  * In: a validated spec with networks, secrets and configs resolved to ids. Out: changes for one log entry. Tasks
  * are not changed: the orchestrators react to the new revision.
  */
+
+import { endpointOf } from '../../../proto/networks/published-ports.ts';
 import type { NewId, RevisionId, ServiceId } from '../../../proto/objects/ids.ts';
 import type {
   CronRun,
@@ -14,16 +16,15 @@ import type {
   ServiceRevision,
   ServiceSpec,
 } from '../../../proto/objects/objects.ts';
+import { sameServiceSpec, sameValue, storedSpec } from '../../../proto/objects/spec-normalization.ts';
+import { cronOptions } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Change, newMeta } from '../change.ts';
-import { endpointOf } from '../networks/published-ports.ts';
 import { modeName } from '../tables.ts';
 import type { View } from '../view.ts';
 import { withCurrentCredentials } from './pull-credentials.ts';
 import { keptAutoscale, withAutoscaledReplicas, withCurrentReplicas } from './replica-count.ts';
-import { cronOptions } from './service-options.ts';
 import { differencesOf } from './spec-diff.ts';
-import { sameServiceSpec, sameValue, storedSpec } from './spec-normalization.ts';
 
 /** The author of a change, and a description if the specs don't show the reason. */
 export interface Author {

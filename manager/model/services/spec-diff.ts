@@ -3,7 +3,7 @@
  * the same value don't count.
  */
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
-import { canonicalServiceSpec, sameValue } from './spec-normalization.ts';
+import { canonicalServiceSpec, sameValue } from '../../../proto/objects/spec-normalization.ts';
 
 const longestValue = 120;
 const shownBefore = 20;

@@ -3,7 +3,7 @@
  * when another task serves in its place (the node is drained, or the task is moved).
  */
 import type { ClusterNode, Task } from '../../../proto/objects/objects.ts';
-import { type DrainOrder, serviceOption } from '../../model/services/service-options.ts';
+import { type DrainOrder, serviceOption } from '../../../proto/options/service-options.ts';
 import { modeName } from '../../model/tables.ts';
 import { isFenced, toleratedUntil } from './partition-policy.ts';
 import { constraintProblem, nodeName, nodeProblem, type ServiceContext, specOf } from './service-context.ts';

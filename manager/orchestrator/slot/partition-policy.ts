@@ -1,15 +1,15 @@
 /**
  * Tasks on nodes that are down: when they count as lost, and until when they may still run. It depends on the
- * service's labels `shoal.partition` and `shoal.partition.stop-on-isolation` (model/services/service-options.ts,
+ * service's labels `shoal.partition` and `shoal.partition.stop-on-isolation` (proto/options/service-options.ts,
  * proto/options/isolation.ts). The loss of a node is noticed within seconds, but a node that is only disconnected
  * keeps running its tasks.
  */
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { defaultGraceMs, isolationHoldMs } from '../../../proto/options/isolation.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import type { ChangeOf } from '../../model/change.ts';
-import { serviceOption } from '../../model/services/service-options.ts';
 import { beganAt } from '../../model/stored-time.ts';
 import { slotKey } from '../../model/tables.ts';
 import { nodeName, type ServiceContext, specOf } from './service-context.ts';

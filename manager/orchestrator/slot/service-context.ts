@@ -2,11 +2,11 @@
 import type { NewId, NodeId, TaskId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { explainConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
 import { type Change, newMeta } from '../../model/change.ts';
-import { explainConstraints, parseConstraints } from '../../model/placement-constraint.ts';
 import { startingDependencies, unmetDependencies } from '../../model/services/dependencies.ts';
 import { dirtyTest } from '../../model/services/dirty-task.ts';
-import { serviceOption } from '../../model/services/service-options.ts';
 import { slotKey } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
 import { createdAtMs, goalState, isAssigned, type Slot } from './slot.ts';

@@ -1,10 +1,10 @@
 /** Daemons that were away until TLS refused their certificates, on real ports with real TLS. */
 import assert from 'node:assert/strict';
 import { realClock, realRandom } from '../../../cli/runtime.ts';
-import { returnWithinLabel } from '../../../manager/ca/re-enrolment.ts';
 import { beginRotation } from '../../../manager/ca/rotation.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Cluster, SwarmSpec } from '../../../proto/objects/objects.ts';
+import { returnWithinLabel } from '../../../proto/options/cluster-settings.ts';
 import { readNodeCertificate } from '../../../proto/pki/certificate.ts';
 import { waitFor } from '../../agent/wait.ts';
 import { freePort } from './daemon.ts';

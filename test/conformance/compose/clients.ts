@@ -22,8 +22,8 @@ import {
   checkSecret,
   checkServiceShape,
 } from '../../../manager/api/validation/spec-validation.ts';
-import { canonicalServiceSpec } from '../../../manager/model/services/spec-normalization.ts';
-import { type CompiledStack, compileCompose } from '../../../manager/stack/compose/compose.ts';
+import { type CompiledStack, compileCompose } from '../../../proto/compose/compose.ts';
+import { canonicalServiceSpec } from '../../../proto/objects/spec-normalization.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { fullImageName } from '../../../proto/syntax/image-registry.ts';
 import type { Json } from '../docker-cli/case.ts';

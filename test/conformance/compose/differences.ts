@@ -1,5 +1,5 @@
 /** Compares what two clients deploy, field by field. */
-import { sameValue } from '../../../manager/model/services/spec-normalization.ts';
+import { sameValue } from '../../../proto/objects/spec-normalization.ts';
 import type { Outcome } from './clients.ts';
 
 /** A field with the value that each client sets; undefined: none. */

@@ -4,12 +4,9 @@
  */
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
-import type {
-  NetworkDifference,
-  NetworkEndpoints,
-} from '../../../manager/api/extensions/network-endpoints.ts';
-import type { NetworkTrace } from '../../../manager/api/extensions/network-trace.ts';
-import type { ServiceWhy } from '../../../manager/api/extensions/why.ts';
+import type { NetworkTrace } from '../../../proto/api/network-trace.ts';
+import type { NetworkDifference, NetworkEndpoints } from '../../../proto/api/networks.ts';
+import type { ServiceWhy } from '../../../proto/api/services.ts';
 import type { NodeProblem } from '../../../proto/objects/objects.ts';
 import { clientOf, formCluster, runningTasks, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';

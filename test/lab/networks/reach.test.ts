@@ -4,7 +4,7 @@
  * an encrypted network. Also what a trace shows of it, and connections that are idle for long.
  */
 import assert from 'node:assert/strict';
-import type { NetworkTrace } from '../../../manager/api/extensions/network-trace.ts';
+import type { NetworkTrace } from '../../../proto/api/network-trace.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
 import {
   ask,

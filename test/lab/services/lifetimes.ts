@@ -1,5 +1,5 @@
 /** Records when the lab's engines started and ended the containers of services, so that a test misses no moment. */
-import type { ServiceWhy } from '../../../manager/api/extensions/why.ts';
+import type { ServiceWhy } from '../../../proto/api/services.ts';
 import { clientOf } from '../cluster.ts';
 import type { LabHost } from '../lab.ts';
 

@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
-import type { TaskWhy } from '../../../manager/api/extensions/why.ts';
+import type { TaskWhy } from '../../../proto/api/services.ts';
 import { clientOf, containerFingerprint, containersOn, formCluster, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, waitForReason, waitForRunning } from '../requests.ts';

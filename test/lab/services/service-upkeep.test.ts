@@ -6,7 +6,7 @@
  */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import type { TaskWhy } from '../../../manager/api/extensions/why.ts';
+import type { TaskWhy } from '../../../proto/api/services.ts';
 import { clientOf, containersOn, formCluster, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, nodeNamed, serviceOf, waitForReason, waitForRunning } from '../requests.ts';

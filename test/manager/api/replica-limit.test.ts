@@ -1,9 +1,9 @@
 /** The cluster's limit of replicas, for whatever creates or changes a service. */
 import assert from 'node:assert/strict';
-import { maxReplicasLabel } from '../../../manager/model/cluster-settings.ts';
 import { createServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import { newId } from '../../../proto/objects/ids.ts';
 import { type ServiceMode, stackLabel } from '../../../proto/objects/objects.ts';
+import { maxReplicasLabel } from '../../../proto/options/cluster-settings.ts';
 import { type Answer, TestApi } from './host.ts';
 
 const limit = 100;

@@ -3,13 +3,6 @@ import { buffer } from 'node:stream/consumers';
 import fc from 'fast-check';
 import { Packr } from 'msgpackr';
 import { realClock } from '../../../cli/runtime.ts';
-import {
-  type Backup,
-  newBackupKey,
-  openBackup,
-  readBackupHead,
-  sealBackup,
-} from '../../../manager/backup/backup.ts';
 import { planRestore } from '../../../manager/backup/restore.ts';
 import { verifyBackup } from '../../../manager/backup-verification.ts';
 import { bootstrapCluster } from '../../../manager/ca/bootstrap.ts';
@@ -23,6 +16,13 @@ import { createSealer } from '../../../manager/raft/log/sealer.ts';
 import { decodeSnapshotData } from '../../../manager/raft/membership/member-directory.ts';
 import { loadSnapshot } from '../../../manager/raft/snapshot/snapshot.ts';
 import { Store } from '../../../manager/store/store.ts';
+import {
+  type Backup,
+  newBackupKey,
+  openBackup,
+  readBackupHead,
+  sealBackup,
+} from '../../../proto/backup/backup-file.ts';
 import { asId, type NewId, type NodeId, newId } from '../../../proto/objects/ids.ts';
 import type { Cluster } from '../../../proto/objects/objects.ts';
 import { verifyIdentity } from '../../../proto/pki/certificate.ts';

@@ -6,12 +6,12 @@ import {
   authorizeReEnrolment,
   issuedAfter,
   readReturnWithinMs,
-  returnWithinLabel,
   x509Reader,
 } from '../../../manager/ca/re-enrolment.ts';
 import { createRoot, issueLocally, type LocalIssue } from '../../../manager/ca/root.ts';
 import { type NodeId, newId } from '../../../proto/objects/ids.ts';
 import type { Cluster, ClusterNode } from '../../../proto/objects/objects.ts';
+import { returnWithinLabel } from '../../../proto/options/cluster-settings.ts';
 import { reEnrolmentStatement } from '../../../proto/pki/credentials.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';

@@ -1,8 +1,8 @@
 /** A store with nodes, services and tasks to schedule on. */
 import assert from 'node:assert/strict';
 import type { Change } from '../../../manager/model/change.ts';
-import { endpointOf } from '../../../manager/model/networks/published-ports.ts';
 import { Store } from '../../../manager/store/store.ts';
+import { endpointOf } from '../../../proto/networks/published-ports.ts';
 import type { NetworkId, NewId, NodeId, TaskId } from '../../../proto/objects/ids.ts';
 import type { Network, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { makeNode, makeRevision, makeService, makeSpec, makeTask } from '../orchestrator/world/objects.ts';

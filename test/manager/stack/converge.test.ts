@@ -12,10 +12,10 @@ import { type Id, type NewId, newId } from '../../../proto/objects/ids.ts';
 import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
 import { delay, silentLog } from '../../../proto/runtime/runtime.ts';
+import { compile, web } from '../../proto/compose/files.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { makeCluster, makeNode } from '../orchestrator/world/objects.ts';
-import { compile, web } from './files.ts';
 
 class Cluster {
   readonly store = new Store();

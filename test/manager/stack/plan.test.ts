@@ -1,15 +1,16 @@
 import assert from 'node:assert/strict';
 import type { Change } from '../../../manager/model/change.ts';
 import { createServiceChanges } from '../../../manager/model/services/service-changes.ts';
-import type { CompiledStack } from '../../../manager/stack/compose/compose.ts';
-import { type PlanOptions, planStack, type StackObjectName } from '../../../manager/stack/plan.ts';
+import { type PlanOptions, planStack } from '../../../manager/stack/plan.ts';
 import { removeStack } from '../../../manager/stack/removal.ts';
 import { Store } from '../../../manager/store/store.ts';
+import type { StackObjectName } from '../../../proto/api/stacks.ts';
+import type { CompiledStack } from '../../../proto/compose/compose.ts';
 import { type Id, type NewId, newId } from '../../../proto/objects/ids.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { compile, complaints, web } from '../../proto/compose/files.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { makeSpec, makeTask } from '../orchestrator/world/objects.ts';
-import { compile, complaints, web } from './files.ts';
 
 const start = Date.UTC(2026, 0, 1);
 

@@ -4,12 +4,12 @@
  */
 import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
 import { statusOf } from '../../../manager/api/http/object-responses.ts';
-import { cronOptions } from '../../../manager/model/services/service-options.ts';
 import { slotKey } from '../../../manager/model/tables.ts';
 import { isActive } from '../../../manager/orchestrator/slot/slot.ts';
 import type { Store } from '../../../manager/store/store.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { cronOptions } from '../../../proto/options/service-options.ts';
 import type { ClusterView } from '../cluster/cluster-view.ts';
 import type { Machine } from '../cluster/machine.ts';
 import { short } from '../invariants/invariants.ts';

@@ -2,12 +2,13 @@
  * What must hold of scheduled jobs: the next time follows from the schedule; at each time that is due while a manager
  * leads, a run starts or is stored as skipped; two runs overlap only where the service allows it.
  */
-import { cronOptions } from '../../../manager/model/services/service-options.ts';
+
 import type { View } from '../../../manager/model/view.ts';
 import { isActive } from '../../../manager/orchestrator/slot/slot.ts';
 import type { Store } from '../../../manager/store/store.ts';
 import type { CronRun, Service, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { cronOptions } from '../../../proto/options/service-options.ts';
 import { short } from '../invariants/invariants.ts';
 import type { AppliedEvent, InvariantContext } from './invariant-context.ts';
 import { periodMsOf } from './specs.ts';

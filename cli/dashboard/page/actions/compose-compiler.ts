@@ -1,6 +1,6 @@
 /** Compiles a compose file in the browser, with the code of the command line client. Managers only get specs. */
 import { Buffer } from 'buffer/index.js';
-import { compileCompose, omittedSecret } from '../../../../manager/stack/compose/compose.ts';
+import { compileCompose, omittedSecret } from '../../../../proto/compose/compose.ts';
 import { variableName } from './environment-edit.ts';
 
 // The compiler uses Node's Buffer.

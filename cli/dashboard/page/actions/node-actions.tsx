@@ -1,6 +1,8 @@
 /** Drains and activates a node. */
+
+import type { NodeRow } from '../../../../proto/api/overview.ts';
 import type { ClusterNode } from '../../../../proto/objects/objects.ts';
-import { isAdmin, type NodeRow, nodes, tasksOn } from '../data/cluster.ts';
+import { isAdmin, nodes, tasksOn } from '../data/cluster.ts';
 import { counted } from '../data/text.ts';
 import { Action, Dialog } from './dialog.tsx';
 import { changeSpec } from './spec-change.ts';

@@ -1,6 +1,6 @@
 /** What a change would do. */
 import { useEffect, useRef } from 'preact/hooks';
-import type { Plan, PlannedService } from '../../../../manager/api/http/plans.ts';
+import type { Plan, PlannedService } from '../../../../proto/api/services.ts';
 import type { DeployAnswer } from '../../../client/stack-request.ts';
 import { counted } from '../data/text.ts';
 import { Badge } from '../parts/elements.tsx';

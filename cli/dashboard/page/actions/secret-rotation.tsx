@@ -1,7 +1,8 @@
 /** Gives a secret a new value. */
 import { useState } from 'preact/hooks';
+import type { ServiceRow } from '../../../../proto/api/overview.ts';
 import { call } from '../data/api.ts';
-import type { SecretRow, ServiceRow } from '../data/cluster.ts';
+import type { SecretRow } from '../data/cluster.ts';
 import { TextArea } from '../parts/elements.tsx';
 import { Dialog } from './dialog.tsx';
 

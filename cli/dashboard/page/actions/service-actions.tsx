@@ -1,10 +1,9 @@
 /** Scale, update, restart and roll back. */
 import { useState } from 'preact/hooks';
-import type { HistoryEntry } from '../../../../manager/api/extensions/history.ts';
-import type { Plan } from '../../../../manager/api/http/plans.ts';
+import type { ServiceRow } from '../../../../proto/api/overview.ts';
+import type { HistoryEntry, Plan } from '../../../../proto/api/services.ts';
 import type { Service } from '../../../../proto/objects/objects.ts';
 import { call } from '../data/api.ts';
-import type { ServiceRow } from '../data/cluster.ts';
 import { isJob } from '../data/health.ts';
 import { Field, TextArea } from '../parts/elements.tsx';
 import { Action, Dialog } from './dialog.tsx';

@@ -1,6 +1,6 @@
 /** Deploys a stack in two steps: its plan, then exactly that plan. */
 import { useState } from 'preact/hooks';
-import type { Plan } from '../../../../manager/api/http/plans.ts';
+import type { Plan } from '../../../../proto/api/services.ts';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
 import { decodeTextFile } from '../../../../proto/syntax/text-file.ts';
 import { type DeployAnswer, deployBody } from '../../../client/stack-request.ts';

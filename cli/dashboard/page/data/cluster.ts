@@ -1,17 +1,19 @@
 /** The cluster as the page knows it, kept current by the overview's stream. */
+
 import { batch, computed, type Signal, signal } from '@preact/signals';
-import type { OverviewMessage } from '../../../../manager/api/extensions/overview/changed-rows.ts';
-import type { Amounts, RowKind, Rows } from '../../../../manager/api/extensions/overview/rows.ts';
+import type {
+  Amounts,
+  NodeRow,
+  OverviewMessage,
+  RowKind,
+  Rows,
+  TaskRow,
+} from '../../../../proto/api/overview.ts';
 import type { Caller } from '../../../../proto/objects/access.ts';
 import { call, chunksOf, open, repeat } from './api.ts';
 import { now } from './clock.ts';
 import { naturalOrder } from './text.ts';
 
-export type { Usage } from '../../../../manager/api/extensions/overview/usage.ts';
-export type { Amounts };
-export type NodeRow = Rows['node'];
-export type ServiceRow = Rows['service'];
-export type TaskRow = Rows['task'];
 export type SecretRow = Rows['secret'];
 
 /** The daemon sends a line each 2 s. */

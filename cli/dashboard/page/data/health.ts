@@ -1,5 +1,5 @@
 /** The state of an object in a word, and how much attention it needs. Pure. */
-import type { Rows } from '../../../../manager/api/extensions/overview/rows.ts';
+import type { Rows } from '../../../../proto/api/overview.ts';
 
 /** The most urgent first. */
 const tones = ['bad', 'busy', 'good', 'idle'] as const;

@@ -1,7 +1,7 @@
 /** Processor and memory: now as bars, and the last hour as charts. */
 import { useEffect, useRef, useState } from 'preact/hooks';
+import type { Amounts, Usage } from '../../../../proto/api/overview.ts';
 import { useApi } from '../data/api.ts';
-import type { Amounts, Usage } from '../data/cluster.ts';
 import { formatBytes, formatCpus } from '../data/text.ts';
 import type { Chart } from './chart.ts';
 

@@ -1,9 +1,10 @@
 /** The changes of a service or stack, and the runs of a job. */
-import type { HistoryEntry } from '../../../../manager/api/extensions/history.ts';
+
+import type { ServiceRow } from '../../../../proto/api/overview.ts';
+import type { HistoryEntry } from '../../../../proto/api/services.ts';
 import { Action } from '../actions/dialog.tsx';
 import { RollBackTo } from '../actions/service-actions.tsx';
 import { useApi } from '../data/api.ts';
-import type { ServiceRow } from '../data/cluster.ts';
 import { stateHealth } from '../data/health.ts';
 import { Problem } from '../parts/elements.tsx';
 import { healthColumn, Table, timeColumn } from '../parts/table.tsx';

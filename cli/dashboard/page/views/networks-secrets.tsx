@@ -1,7 +1,9 @@
 /** Networks and secrets, with the services that use them. */
+
+import type { ServiceRow } from '../../../../proto/api/overview.ts';
 import { Action } from '../actions/dialog.tsx';
 import { RotateSecret } from '../actions/secret-rotation.tsx';
-import { networks, type SecretRow, type ServiceRow, secrets, services } from '../data/cluster.ts';
+import { networks, type SecretRow, secrets, services } from '../data/cluster.ts';
 import { href } from '../data/route.ts';
 import { labelsText } from '../data/text.ts';
 import { Heading } from '../parts/elements.tsx';

@@ -1,15 +1,8 @@
 /** The nodes with their tasks as a picture: a card for each node, or a square when there are many. */
 import { Component } from 'preact';
 import { useState } from 'preact/hooks';
-import {
-  type Amounts,
-  type NodeRow,
-  nodes,
-  reservedOn,
-  taskName,
-  tasksOn,
-  type Usage,
-} from '../data/cluster.ts';
+import type { Amounts, NodeRow, Usage } from '../../../../proto/api/overview.ts';
+import { nodes, reservedOn, taskName, tasksOn } from '../data/cluster.ts';
 import { nodeHealth, taskHealth } from '../data/health.ts';
 import { href } from '../data/route.ts';
 import { counted, labelsText, matcher, naturalOrder } from '../data/text.ts';

@@ -1,6 +1,8 @@
 /** The list of nodes, and one node. */
+
+import type { NodeRow, Usage } from '../../../../proto/api/overview.ts';
 import { NodeActions } from '../actions/node-actions.tsx';
-import { byId, type NodeRow, nodes, reservedOn, tasksOn, type Usage } from '../data/cluster.ts';
+import { byId, nodes, reservedOn, tasksOn } from '../data/cluster.ts';
 import { nodeHealth } from '../data/health.ts';
 import { labelsText } from '../data/text.ts';
 import { Facts, Heading, Missing, Problem } from '../parts/elements.tsx';

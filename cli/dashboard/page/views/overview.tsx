@@ -1,6 +1,8 @@
 /** The first view: totals, what needs attention, load, and the nodes with their tasks. */
+
+import type { Usage } from '../../../../proto/api/overview.ts';
 import { DeployAction } from '../actions/stack-deploy.tsx';
-import { byId, nodes, reservedOn, services, sum, tasks, type Usage } from '../data/cluster.ts';
+import { byId, nodes, reservedOn, services, sum, tasks } from '../data/cluster.ts';
 import { isJob, nodeHealth, serviceHealth, taskHealth } from '../data/health.ts';
 import { href } from '../data/route.ts';
 import { formatCount } from '../data/text.ts';

@@ -1,8 +1,10 @@
 /** Lists of services and jobs, and one service. */
+
+import type { ServiceRow } from '../../../../proto/api/overview.ts';
 import type { Service } from '../../../../proto/objects/objects.ts';
 import { ServiceActions } from '../actions/service-actions.tsx';
 import { useApi } from '../data/api.ts';
-import { byId, type ServiceRow, services, tasks } from '../data/cluster.ts';
+import { byId, services, tasks } from '../data/cluster.ts';
 import { isJob, serviceHealth } from '../data/health.ts';
 import { href } from '../data/route.ts';
 import { Facts, Heading, Missing, Problem, Tabs, Time } from '../parts/elements.tsx';

@@ -1,6 +1,8 @@
 /** The list of stacks, and one stack. */
+
+import type { ServiceRow } from '../../../../proto/api/overview.ts';
 import { DeployAction } from '../actions/stack-deploy.tsx';
-import { type ServiceRow, stacks, tasks } from '../data/cluster.ts';
+import { stacks, tasks } from '../data/cluster.ts';
 import { isJob, serviceHealth, worst } from '../data/health.ts';
 import { Heading, Missing, Tabs } from '../parts/elements.tsx';
 import { healthColumn, linkColumn, Table } from '../parts/table.tsx';

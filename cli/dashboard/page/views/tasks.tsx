@@ -1,9 +1,11 @@
 /** Lists of tasks, and one task. */
-import type { ServiceWhy, TaskWhy } from '../../../../manager/api/extensions/why.ts';
+
+import type { TaskRow } from '../../../../proto/api/overview.ts';
+import type { ServiceWhy, TaskWhy } from '../../../../proto/api/services.ts';
 import { isTerminal, type TaskState } from '../../../../proto/objects/task-state.ts';
 import { Terminal } from '../actions/terminal.tsx';
 import { useApi } from '../data/api.ts';
-import { byId, mayDeploy, nodeName, services, type TaskRow, taskName, tasks } from '../data/cluster.ts';
+import { byId, mayDeploy, nodeName, services, taskName, tasks } from '../data/cluster.ts';
 import { stateHealth, taskHealth } from '../data/health.ts';
 import { href } from '../data/route.ts';
 import { Facts, Heading, Problem, Tabs } from '../parts/elements.tsx';

@@ -1,16 +1,8 @@
 /** Which rows of the overview one client has yet to get. Pure. */
+import type { OverviewMessage, RowKind, Rows } from '../../../../proto/api/overview.ts';
 import type { Commit } from '../../../model/store-event.ts';
 import type { View } from '../../../model/view.ts';
-import { type RowKind, type Rows, rowKinds, rowOf } from './rows.ts';
-
-/** One line of the response. */
-export interface OverviewMessage {
-  readonly Changed: { [K in RowKind]?: Rows[K][] };
-  /** Ids, which may include some that the client never got. The tasks of a service are removed with it. */
-  readonly Removed: { [K in RowKind]?: string[] };
-  /** Whether further lines follow at once. */
-  readonly More: boolean;
-}
+import { rowKinds, rowOf } from './rows.ts';
 
 /** This many rows take a few milliseconds. */
 const batchSize = 500;

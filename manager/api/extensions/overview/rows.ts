@@ -1,4 +1,5 @@
 /** The rows of the overview: what a list shows of each object. Pure. */
+import type { RowKind, Rows } from '../../../../proto/api/overview.ts';
 import {
   type ClusterNode,
   type Network,
@@ -8,28 +9,13 @@ import {
   type Task,
 } from '../../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../../proto/objects/task-state.ts';
+import { cronOptions } from '../../../../proto/options/service-options.ts';
 import { dirtyTest } from '../../../model/services/dirty-task.ts';
-import { cronOptions } from '../../../model/services/service-options.ts';
 import { type IdOf, modeName, type ObjectOf } from '../../../model/tables.ts';
 import { reasonOf } from '../../../model/task-reason.ts';
 import type { View } from '../../../model/view.ts';
 import { statusOf } from '../../http/object-responses.ts';
 import { waitingReasons } from '../why.ts';
-
-export interface Amounts {
-  readonly NanoCPUs: number;
-  readonly MemoryBytes: number;
-}
-
-export interface Rows {
-  node: ReturnType<typeof nodeRow>;
-  service: ReturnType<typeof serviceRow>;
-  task: ReturnType<typeof taskRow>;
-  network: ReturnType<typeof networkRow>;
-  secret: ReturnType<typeof secretRow>;
-}
-
-export type RowKind = keyof Rows;
 
 const rowMakers: { [K in RowKind]: (object: ObjectOf[K], view: View, now: number) => Rows[K] | null } = {
   node: nodeRow,
@@ -92,7 +78,6 @@ function serviceRow(service: Service, view: View, now: number) {
     Mode: modeName(Spec.Mode),
     Running: status.RunningTasks,
     Completed: status.CompletedTasks,
-    /** Tasks that are to run; for a job, to complete. */
     Desired: completions,
     Ports: service.Endpoint.Ports ?? [],
     Networks: [

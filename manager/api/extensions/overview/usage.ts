@@ -1,21 +1,13 @@
 /** GET /swarm/usage: processor and memory that tasks used in the last hour. Not part of Docker's API. */
+
 import { type Request, Router } from 'express';
+import type { Amounts, Usage } from '../../../../proto/api/overview.ts';
 import type { UsagePoint } from '../../../../proto/generated/shoal/v1/UsagePoint.ts';
 import { asId, type NodeId, type ServiceId } from '../../../../proto/objects/ids.ts';
 import type { View } from '../../../model/view.ts';
 import type { ApiHost } from '../../api-host.ts';
 import { lookup } from '../../http/lookup.ts';
 import { managedCluster, query } from '../../http/request.ts';
-import type { Amounts } from './rows.ts';
-
-export interface Usage {
-  /** How often nodes measure at present. */
-  readonly PeriodMs: number;
-  /** Of the selected tasks together, oldest first. `Time` is in seconds since the epoch. */
-  readonly History: readonly (Amounts & { readonly Time: number })[];
-  /** Of all measured nodes and services, by id. */
-  readonly Latest: Readonly<Record<string, Amounts>>;
-}
 
 export function usageRoutes(host: ApiHost): Router {
   const routes = Router();

@@ -1,6 +1,7 @@
 /** Adds the results of probes to a trace as steps, and decides which of its paths are good. Pure. */
+
+import { type NetworkTrace, outcomeOf, type TraceStep } from '../../../../proto/api/network-trace.ts';
 import type { NetworkProbeResult } from '../../../../proto/generated/shoal/v1/NetworkProbeResult.ts';
-import { type NetworkTrace, outcomeOf, type TraceStep } from './trace-result.ts';
 
 type Way = NetworkTrace['Ways'][number];
 

@@ -3,20 +3,21 @@
  * with the results as further steps. Only addresses that the trace has found in the cluster are contacted, and only for
  * a caller who could connect to them from a task anyway.
  */
+
+import { type NetworkTrace, nameOf } from '../../../../proto/api/network-trace.ts';
 import type { NetworkProbe } from '../../../../proto/generated/shoal/v1/NetworkProbe.ts';
 import type { NetworkProbeResult } from '../../../../proto/generated/shoal/v1/NetworkProbeResult.ts';
+import { dataPlaneOf } from '../../../../proto/networks/data-plane.ts';
+import { isIngressPort } from '../../../../proto/networks/published-ports.ts';
 import type { Caller } from '../../../../proto/objects/access.ts';
 import type { ClusterNode, Task } from '../../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../../proto/options/agent-capabilities.ts';
 import { isShoalError, messageOf } from '../../../../proto/runtime/errors.ts';
 import { hostOf } from '../../../../proto/syntax/ip-address.ts';
 import { needsRole, refusalOfExec } from '../../../model/access/change-rights.ts';
-import { dataPlaneOf } from '../../../model/networks/data-plane.ts';
-import { isIngressPort } from '../../../model/networks/published-ports.ts';
 import type { View } from '../../../model/view.ts';
 import type { DataPlanes } from '../../api-host.ts';
 import { type Attempt, lookupStep, withAttempts, withNote } from './probe-steps.ts';
-import { type NetworkTrace, nameOf } from './trace-result.ts';
 
 /** The kernel sends a SYN three times within this time, which leaves a busy node half of the time for a query. */
 const timeoutMs = 4_000;

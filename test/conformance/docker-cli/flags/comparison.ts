@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { ApiClient } from '../../../../cli/client/api-client.ts';
 import { readServiceSpec } from '../../../../manager/api/validation/service-schema.ts';
 import { checkServiceShape } from '../../../../manager/api/validation/spec-validation.ts';
-import { canonicalServiceSpec } from '../../../../manager/model/services/spec-normalization.ts';
+import { canonicalServiceSpec } from '../../../../proto/objects/spec-normalization.ts';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
 import { fullImageName } from '../../../../proto/syntax/image-registry.ts';
 import type { Json } from '../case.ts';

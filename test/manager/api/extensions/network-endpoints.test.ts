@@ -1,6 +1,6 @@
 /** The endpoints of a network, and the nodes that have programmed them, in the API's responses. */
 import assert from 'node:assert/strict';
-import type { NetworkEndpoints } from '../../../../manager/api/extensions/network-endpoints.ts';
+import type { NetworkEndpoints } from '../../../../proto/api/networks.ts';
 import type { ProgrammedNode } from '../../../../proto/generated/shoal/v1/ProgrammedNode.ts';
 import { asId, type NetworkId, type NodeId } from '../../../../proto/objects/ids.ts';
 import type { ClusterNode, Network } from '../../../../proto/objects/objects.ts';

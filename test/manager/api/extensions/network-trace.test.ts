@@ -1,10 +1,7 @@
 /** Traces of connections, from nodes' responses and the store. */
 import assert from 'node:assert/strict';
-import {
-  type NetworkTrace,
-  readTracePort,
-  readTraceTo,
-} from '../../../../manager/api/extensions/network-trace.ts';
+import { readTracePort, readTraceTo } from '../../../../manager/api/extensions/network-trace.ts';
+import type { NetworkTrace } from '../../../../proto/api/network-trace.ts';
 import type { EndpointsAnswer } from '../../../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../../../proto/generated/shoal/v1/EndpointsQuestion.ts';
 import { asId, type NetworkId, type NodeId } from '../../../../proto/objects/ids.ts';

@@ -1,7 +1,7 @@
 /** Which probes a trace sends, for whom, and what their results do to it. */
 import assert from 'node:assert/strict';
 import { probeFromOutside, probeFromTask } from '../../../../manager/api/extensions/trace/trace-probes.ts';
-import type { NetworkTrace } from '../../../../manager/api/extensions/trace/trace-result.ts';
+import type { NetworkTrace } from '../../../../proto/api/network-trace.ts';
 import type { NetworkProbe } from '../../../../proto/generated/shoal/v1/NetworkProbe.ts';
 import type { NetworkProbeResult } from '../../../../proto/generated/shoal/v1/NetworkProbeResult.ts';
 import type { Caller } from '../../../../proto/objects/access.ts';

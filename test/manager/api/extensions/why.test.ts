@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { ServiceWhy } from '../../../../manager/api/extensions/why.ts';
+import type { ServiceWhy } from '../../../../proto/api/services.ts';
 import { TestApi } from '../host.ts';
 
 describe('api: why', () => {

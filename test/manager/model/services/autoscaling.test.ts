@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { autoscaleOptions, checkAutoscale } from '../../../../manager/model/services/autoscaling.ts';
-import { readServiceOptions } from '../../../../manager/model/services/service-options.ts';
 import type { ServiceMode, ServiceSpec } from '../../../../proto/objects/objects.ts';
+import { readServiceOptions } from '../../../../proto/options/service-options.ts';
 import { makeSpec } from '../../orchestrator/world/objects.ts';
 
 const labelled = (labels: Record<string, string>) =>

@@ -4,10 +4,10 @@ import {
   createServiceChanges,
   updateServiceChanges,
 } from '../../../../manager/model/services/service-changes.ts';
-import { sameServiceSpec } from '../../../../manager/model/services/spec-normalization.ts';
 import { Store } from '../../../../manager/store/store.ts';
 import { type Id, isId, type NewId, newId } from '../../../../proto/objects/ids.ts';
 import type { ServiceSpec } from '../../../../proto/objects/objects.ts';
+import { sameServiceSpec } from '../../../../proto/objects/spec-normalization.ts';
 import { seededRandom } from '../../../simulation/effects/random.ts';
 import { makeSpec } from '../../orchestrator/world/objects.ts';
 

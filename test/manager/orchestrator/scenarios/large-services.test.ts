@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import type { ReconcileLoop } from '../../../../manager/leader/reconcile-loop.ts';
 import type { Change } from '../../../../manager/model/change.ts';
-import { maxReplicasLabel } from '../../../../manager/model/cluster-settings.ts';
 import { explainLimit } from '../../../../manager/model/task-reason.ts';
 import { changesAtATime } from '../../../../manager/orchestrator/batching.ts';
 import { reconcilers } from '../../../../manager/orchestrator/orchestrator.ts';
 import type { ClusterId, ServiceId } from '../../../../proto/objects/ids.ts';
 import type { ServiceMode, Task } from '../../../../proto/objects/objects.ts';
+import { maxReplicasLabel } from '../../../../proto/options/cluster-settings.ts';
 import { Bench } from '../world/bench.ts';
 import { makeCluster, makeNode, makeRevision, makeService, makeSpec } from '../world/objects.ts';
 

@@ -5,7 +5,6 @@
 import assert from 'node:assert/strict';
 import { WakeQueue } from '../../../../manager/leader/wake-queue.ts';
 import type { Change } from '../../../../manager/model/change.ts';
-import { matchesConstraints, parseConstraints } from '../../../../manager/model/placement-constraint.ts';
 import type { Reconciler, Reconciliation } from '../../../../manager/model/reconciler-interface.ts';
 import type { TaskUsage } from '../../../../manager/model/services/autoscaling.ts';
 import type { Commit } from '../../../../manager/model/store-event.ts';
@@ -17,6 +16,7 @@ import { Store } from '../../../../manager/store/store.ts';
 import type { NodeId, RevisionId, ServiceId, TaskId } from '../../../../proto/objects/ids.ts';
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal, type TaskState } from '../../../../proto/objects/task-state.ts';
+import { matchesConstraints, parseConstraints } from '../../../../proto/options/placement-constraint.ts';
 import { makeCluster, makeNode, makeRevision, makeService } from './objects.ts';
 
 const maximumRounds = 200;

@@ -1,0 +1,79 @@
+/**
+ * What monitoring asks of a daemon, over HTTP: /metrics for Prometheus, /health and /ready for load balancers and
+ * service managers. In: its address, metrics and state. It answers anyone who reaches it, and nothing secret.
+ */
+import { createServer, type Server } from 'node:http';
+import { Counter, Gauge, type Registry } from 'prom-client';
+import { messageOf } from '../../../proto/runtime/errors.ts';
+import type { Log } from '../../../proto/runtime/runtime.ts';
+import { packageVersion } from '../../../proto/runtime/version.ts';
+import { hostOf, portOf } from '../host-addresses.ts';
+
+const defaultPort = 9323;
+
+export interface Monitored {
+  readonly metrics: { readonly registry: Registry };
+  /** Why the node can't do its work at present; undefined while it can. */
+  unreadiness(): string | undefined;
+}
+
+/** Serves `daemon` at `address`; not at all when that is empty. */
+export function serveMonitoring(address: string, daemon: Monitored, log: Log): Server | undefined {
+  if (address === '') return undefined;
+  const { registry } = daemon.metrics;
+  addProcessMetrics(registry);
+  const server = createServer((request, response) => {
+    const respond = (status: number, text: string) => response.writeHead(status).end(`${text}\n`);
+    switch (request.url?.split('?')[0]) {
+      case '/metrics':
+        registry.metrics().then(
+          (text) => response.writeHead(200, { 'Content-Type': registry.contentType }).end(text),
+          (error) => respond(500, messageOf(error)),
+        );
+        return;
+      case '/health':
+        respond(200, 'ok');
+        return;
+      case '/ready': {
+        const reason = daemon.unreadiness();
+        respond(reason === undefined ? 200 : 503, reason ?? 'ready');
+        return;
+      }
+      default:
+        respond(404, 'there are /metrics, /health and /ready');
+    }
+  });
+  server.on('error', (error) => log.error({ address }, `metrics are not served: ${messageOf(error)}`));
+  const withPort = /:\d+$/.test(address) ? address : `${address}:${defaultPort}`;
+  server.listen(portOf(withPort), hostOf(withPort).replace(/^\[|\]$/g, ''));
+  return server;
+}
+
+/** With the names that Prometheus gives them for all programs. */
+function addProcessMetrics(registry: Registry): void {
+  new Counter({
+    name: 'process_cpu_seconds_total',
+    help: 'Processor time of the daemon',
+    registers: [registry],
+    collect() {
+      const { user, system } = process.cpuUsage();
+      this.reset();
+      this.inc((user + system) / 1e6);
+    },
+  });
+  new Gauge({
+    name: 'process_resident_memory_bytes',
+    help: 'Memory of the daemon',
+    registers: [registry],
+    collect() {
+      this.set(process.memoryUsage.rss());
+    },
+  });
+  const version = new Gauge({
+    name: 'shoal_build_info',
+    help: 'The version of the daemon and of its Node',
+    labelNames: ['version', 'node'],
+    registers: [registry],
+  });
+  version.set({ version: packageVersion(), node: process.version }, 1);
+}

@@ -1,0 +1,95 @@
+/** The responses of /swarm/overview and /swarm/usage: what the dashboard's lists show of each object. */
+import type { NetworkId, NodeId, SecretId, ServiceId, TaskId } from '../objects/ids.ts';
+import type * as objects from '../objects/objects.ts';
+import type { DesiredState, TaskState } from '../objects/task-state.ts';
+
+export interface NodeRow extends Pick<objects.NodeSpec, 'Availability' | 'Labels'> {
+  ID: NodeId;
+  Name: string;
+  Role: objects.NodeRole | 'leader';
+  State: objects.NodeState;
+  Address: string;
+  Engine: string;
+  Resources: Amounts;
+  Reason: string | undefined;
+}
+
+export interface ServiceRow {
+  ID: ServiceId;
+  Version: number;
+  Name: string;
+  Stack: string | undefined;
+  Image: string;
+  Mode: keyof objects.ServiceMode;
+  Running: number;
+  Completed: number;
+  /** Tasks that are to run; for a job, to complete. */
+  Desired: number;
+  Ports: objects.PortConfig[];
+  Networks: string[];
+  Secrets: SecretId[];
+  Update: (Pick<objects.UpdateStatus, 'State' | 'Message'> & { Done: number }) | undefined;
+  Cron: CronRow | undefined;
+  Autoscale: string | undefined;
+  Reason: string | undefined;
+}
+
+interface CronRow {
+  Schedule: string;
+  Timezone: string;
+  NextAt: string | undefined;
+  LastOutcome: objects.CronRun['Outcome'] | undefined;
+}
+
+export interface TaskRow {
+  ID: TaskId;
+  ServiceID: ServiceId;
+  NodeID: NodeId | undefined;
+  Slot: number | undefined;
+  DesiredState: DesiredState;
+  State: TaskState;
+  Since: string;
+  Reserved: Amounts | undefined;
+  Reason: string | undefined;
+}
+
+export interface NetworkRow extends Record<'Ingress' | 'Internal' | 'Attachable', boolean | undefined> {
+  ID: NetworkId;
+  Name: string;
+  Driver: string;
+  Options: objects.Labels;
+  Subnets: string[];
+}
+
+export interface Rows {
+  node: NodeRow;
+  service: ServiceRow;
+  task: TaskRow;
+  network: NetworkRow;
+  secret: { ID: SecretId; Name: string; CreatedAt: string };
+}
+
+export type RowKind = keyof Rows;
+
+export interface Amounts {
+  readonly NanoCPUs: number;
+  readonly MemoryBytes: number;
+}
+
+/** One line of the response. */
+export interface OverviewMessage {
+  readonly Changed: { [K in RowKind]?: Rows[K][] };
+  /** Ids, which may include some that the client never got. The tasks of a service are removed with it. */
+  readonly Removed: { [K in RowKind]?: string[] };
+  /** Whether further lines follow at once. */
+  readonly More: boolean;
+}
+
+export interface Usage {
+  /** How often nodes measure at present. */
+  readonly PeriodMs: number;
+  /** Of the selected tasks together, oldest first. `Time` is in seconds since the epoch. */
+  readonly History: readonly (Amounts & { readonly Time: number })[];
+  /** Of all measured nodes and services, by id. */
+  readonly Latest: Readonly<Record<string, Amounts>>;
+}

@@ -1,0 +1,43 @@
+/**
+ * Compiles GPU reservations of compose files (`deploy.resources.reservations.devices`) to a number of generic
+ * resources, which the scheduler assigns, and the service option with that resource's name. Pure.
+ */
+import { optionLabel } from '../options/service-options.ts';
+import type { ComposeDeploy } from './schema.ts';
+import type { Scope } from './scope.ts';
+import type { Path } from './yaml-tree.ts';
+
+/** The generic resource for GPUs, unless `deploy.labels` name another one. */
+export const defaultGpuKind = 'gpu';
+
+export interface GpuReservation {
+  readonly kind: string;
+  readonly count: number;
+}
+
+/**
+ * The reserved number and kind; undefined when there is no reservation. Reports reservations that can't be scheduled.
+ */
+export function gpuReservationOf(
+  scope: Scope,
+  deployPath: Path,
+  deploy: ComposeDeploy | undefined,
+): GpuReservation | undefined {
+  const devices = deploy?.resources?.reservations?.devices ?? [];
+  if (devices.length === 0) return undefined;
+  const at: Path = [...deployPath, 'resources', 'reservations', 'devices'];
+  let sum = 0;
+  for (const [index, { capabilities, count, device_ids: ids, driver }] of devices.entries()) {
+    const report = (key: string, message: string): void => scope.error([...at, index, key], message);
+    if (!capabilities.includes('gpu')) {
+      report('capabilities', 'only GPUs can be reserved here ([gpu]): list other devices under devices');
+    }
+    if (driver !== undefined && driver !== 'nvidia')
+      report('driver', `must be nvidia, not ${JSON.stringify(driver)}`);
+    if (ids !== undefined) {
+      report('device_ids', 'give their number (count): the scheduler chooses among the GPUs of the nodes');
+    } else if (typeof count === 'number' && count > 0) sum += count;
+    else report('count', 'must be a number: "all" can\'t be scheduled');
+  }
+  return { kind: deploy?.labels?.[optionLabel('gpu')] ?? defaultGpuKind, count: sum };
+}

@@ -1,0 +1,203 @@
+/** The state that all parts of the compiler share: the stack's name, the files, and the reported problems. */
+import { stackLabel } from '../objects/objects.ts';
+import { isShoalError, messageOf } from '../runtime/errors.ts';
+import type { ComposeFile } from './schema.ts';
+import { formatPath, type Path, type Place, type Problems, placeIn, type Tree } from './yaml-tree.ts';
+
+/**
+ * Reads a file to which a compose file refers; undefined when it does not exist. The path is absolute when the
+ * compose file's is.
+ */
+export type ReadFile = (path: string) => string | Uint8Array | undefined;
+
+/** Reported problems with their positions, as `file:line: path: message`. */
+export class ProblemList implements Problems {
+  readonly #errors = new Set<string>();
+  readonly #warnings = new Set<string>();
+
+  get errors(): readonly string[] {
+    return [...this.#errors];
+  }
+
+  get warnings(): readonly string[] {
+    return [...this.#warnings];
+  }
+
+  error(place: Place, path: Path, message: string): void {
+    this.#errors.add(formatProblem(place, path, message));
+  }
+
+  warn(place: Place, path: Path, message: string): void {
+    this.#warnings.add(formatProblem(place, path, message));
+  }
+}
+
+function formatProblem(place: Place, path: Path, message: string): string {
+  const where = formatPath(path);
+  return `${place.file}:${place.line}: ${where === '' ? '' : `${where}: `}${message}`;
+}
+
+export class Scope {
+  readonly stackName: string;
+  readonly file: ComposeFile;
+  readonly environment: Readonly<Record<string, string>>;
+  readonly problems: ProblemList;
+  /** Unsupported features of valid files, which are reported when the stack is deployed. */
+  readonly refusals = new ProblemList();
+  /** The position of each object by `kind name`, for problems that are found later. */
+  readonly places = new Map<string, string>();
+  readonly #tree: Tree;
+  readonly #readFile: ReadFile;
+  readonly #folder: string;
+
+  constructor(
+    input: {
+      stackName: string;
+      environment: Readonly<Record<string, string>>;
+      readFile: ReadFile;
+      folder: string;
+    },
+    parsed: { file: ComposeFile; tree: Tree; problems: ProblemList },
+  ) {
+    this.stackName = input.stackName;
+    this.environment = input.environment;
+    this.#readFile = input.readFile;
+    this.#folder = input.folder;
+    this.file = parsed.file;
+    this.#tree = parsed.tree;
+    this.problems = parsed.problems;
+  }
+
+  error(path: Path, message: string): void {
+    this.problems.error(placeIn(this.#tree, path), path, message);
+  }
+
+  warn(path: Path, message: string): void {
+    this.problems.warn(placeIn(this.#tree, path), path, message);
+  }
+
+  refuse(path: Path, message: string): void {
+    this.refusals.error(placeIn(this.#tree, path), path, message);
+  }
+
+  /** Stores the position of an object. */
+  remember(kind: string, name: string, path: Path): void {
+    const place = placeIn(this.#tree, path);
+    this.places.set(`${kind} ${name}`, `${place.file}:${place.line}: ${formatPath(path)}`);
+  }
+
+  /** What `read` returns; undefined, with an error reported at `path`, when it throws 'invalid-argument'. */
+  attempt<T>(path: Path, read: () => T): T | undefined {
+    try {
+      return read();
+    } catch (error) {
+      if (!isShoalError(error, 'invalid-argument')) throw error;
+      this.error(path, error.message);
+      return undefined;
+    }
+  }
+
+  /** The result of `read` for the value at `path`; undefined when there is none. */
+  given<V, T>(path: Path, value: V | undefined, read: (value: V) => T): T | undefined {
+    return value === undefined ? undefined : this.attempt(path, () => read(value));
+  }
+
+  /** A variable of the user's environment. */
+  variable(name: string): string | undefined {
+    return Object.hasOwn(this.environment, name) ? this.environment[name] : undefined;
+  }
+
+  has(name: string): boolean {
+    try {
+      return this.#readFile(this.resolve(name)) !== undefined;
+    } catch {
+      // It is there; reading it reports why it can't be read.
+      return true;
+    }
+  }
+
+  /** The contents of the file that is named at `path`. It must exist. */
+  read(path: Path, name: string): Uint8Array | undefined {
+    const content = this.#contentOf(path, name);
+    if (content === null) return undefined;
+    if (content === undefined) {
+      this.error(path, `file ${name} not found (looked for ${this.resolve(name)})`);
+      return undefined;
+    }
+    return typeof content === 'string' ? Buffer.from(content) : content;
+  }
+
+  /** Null, and an error reported, for a directory and what can't be read for other reasons. */
+  #contentOf(path: Path, name: string): ReturnType<ReadFile> | null {
+    try {
+      return this.#readFile(this.resolve(name));
+    } catch (error) {
+      this.error(path, `file ${this.resolve(name)} can't be read: ${messageOf(error)}`);
+      return null;
+    }
+  }
+
+  /** Resolves a path relative to the compose file's directory; `~` is the user's home directory. */
+  resolve(name: string): string {
+    return resolvePath(this.#folder, this.environment.HOME, name);
+  }
+
+  /** The name of an object in the cluster: its explicit name, else the stack's name with the key. */
+  nameOf(
+    key: string,
+    object:
+      | { name?: string | undefined; external?: { is: boolean; name: string | undefined } | undefined }
+      | undefined,
+  ): string {
+    // An empty name, such as that of an unset variable, is none.
+    if (object?.external?.is) return object.external.name || object.name || key;
+    return object?.name || `${this.stackName}_${key}`;
+  }
+
+  /** Reports a name that the cluster refuses: it may be made up of two that are fine. */
+  checkName(kind: 'service' | 'network' | 'secret' | 'config', path: Path, name: string): void {
+    const isData = kind === 'secret' || kind === 'config';
+    const longest = isData ? 64 : 63;
+    const isMadeUp = name === `${this.stackName}_${String(path.at(-1))}`;
+    const origin = isMadeUp ? ` (the stack's name, _ and ${String(path.at(-1))})` : '';
+    const otherwise = kind === 'service' ? '' : isMadeUp ? ', or give it a name of its own with name:' : '';
+    if (name.length > longest) {
+      const message = `the ${kind}'s name ${name}${origin} has ${name.length} characters, and ${longest} are the most`;
+      this.error(path, `${message}: shorten it${otherwise}`);
+    } else if (!(isData ? /^[a-z\d]([\w.-]*[a-z\d])?$/i : /^[a-z\d]([\w-]*[a-z\d])?$/i).test(name)) {
+      const characters = `letters, digits, -${isData ? ', .' : ''} and _, the first and the last a letter or digit`;
+      this.error(path, `the ${kind}'s name ${name}${origin} is not valid: use ${characters}${otherwise}`);
+    }
+  }
+
+  labels(own: Record<string, string> | undefined): Record<string, string> {
+    return { ...own, [stackLabel]: this.stackName };
+  }
+}
+
+/** A path as seen from `folder`; `~` is `home`. */
+export function resolvePath(folder: string, home: string | undefined, name: string): string {
+  if (home !== undefined && /^~(\/|$)/.test(name)) return joinPath(home, name.slice(1));
+  return name.startsWith('/') ? joinPath('/', name) : joinPath(folder, name);
+}
+
+function joinPath(base: string, name: string): string {
+  const parts: string[] = [];
+  for (const part of `${base}/${name}`.split('/')) {
+    if (part === '' || part === '.') continue;
+    if (part === '..' && parts.length > 0 && parts.at(-1) !== '..') parts.pop();
+    else if (part !== '..' || !base.startsWith('/')) parts.push(part);
+  }
+  const joined = parts.join('/');
+  return base.startsWith('/') ? `/${joined}` : joined || '.';
+}
+
+/** The object without undefined fields. */
+export function present<T extends object>(fields: { [K in keyof T]: T[K] | undefined }): T {
+  return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined)) as T;
+}
+
+/** The list; undefined when it is empty. */
+export function some<T>(list: readonly T[] | undefined): T[] | undefined {
+  return list && list.length > 0 ? [...list] : undefined;
+}

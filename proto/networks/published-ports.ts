@@ -1,0 +1,63 @@
+/**
+ * A service's endpoint: its published ports with all defaults set. It is stored when the service is created, and
+ * the allocator completes it.
+ */
+import type { EndpointSpec, PortConfig, Service, ServiceSpec } from '../objects/objects.ts';
+
+/** The range of ports assigned to services that publish one without a number, as in Docker. */
+export const openPorts = { first: 30_000, last: 32_767 };
+
+/**
+ * The highest number of ports of a service: each needs a kernel rule on nodes, and is compared for each task being
+ * placed.
+ */
+export const mostPorts = 20_000;
+
+/**
+ * The endpoint of a service as far as its spec determines it. Virtual addresses and assigned ports are kept; the
+ * allocator assigns missing ones.
+ */
+export function endpointOf(service: Pick<Service, 'Spec' | 'Endpoint'>): Service['Endpoint'] {
+  const asked = service.Spec.EndpointSpec;
+  const specified = (asked?.Ports ?? []).map(withDefaults);
+  const given = new Map<string, PortConfig[]>();
+  for (const port of service.Endpoint.Ports ?? []) {
+    if (!isIngressPort(port) || !port.PublishedPort) continue;
+    const same = given.get(targetKey(port));
+    if (same) same.push(port);
+    else given.set(targetKey(port), [port]);
+  }
+  const ports = specified.map((port): PortConfig => {
+    if (!isIngressPort(port) || port.PublishedPort) return port;
+    return given.get(targetKey(port))?.shift() ?? port;
+  });
+  const Spec: EndpointSpec = {
+    Mode: asked?.Mode ?? 'vip',
+    ...(specified.length > 0 ? { Ports: specified } : {}),
+  };
+  const { VirtualIPs } = service.Endpoint;
+  return { Spec, ...(ports.length > 0 ? { Ports: ports } : {}), ...(VirtualIPs ? { VirtualIPs } : {}) };
+}
+
+function withDefaults(port: PortConfig): PortConfig {
+  return { ...port, Protocol: port.Protocol ?? 'tcp', PublishMode: port.PublishMode ?? 'ingress' };
+}
+
+/** Identifies the target of a port. */
+function targetKey({ TargetPort, Protocol, Name }: PortConfig): string {
+  return `${TargetPort}/${Protocol} ${Name ?? ''}`;
+}
+
+export function isIngressPort(port: PortConfig): boolean {
+  return port.PublishMode !== 'host';
+}
+
+/** Whether a service publishes a port in ingress mode: its tasks then join the ingress network. */
+export function needsIngress(spec: Pick<ServiceSpec, 'EndpointSpec'>): boolean {
+  return (spec.EndpointSpec?.Ports ?? []).some(isIngressPort);
+}
+
+/** Protocol and number of a published port. Only one service may publish it in ingress mode. */
+export function portKey(port: PortConfig): string {
+  return `${port.Protocol ?? 'tcp'}/${port.PublishedPort ?? 0}`;
+}

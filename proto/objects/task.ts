@@ -1,0 +1,80 @@
+/** A task as it is stored, with its status and history. */
+
+import type { NetworkId, NodeId, RevisionId, ServiceId, TaskId } from './ids.ts';
+import type { Meta, Version } from './meta.ts';
+import type { GenericResource, Labels, PortConfig } from './service-spec.ts';
+import type { DesiredState, TaskState } from './task-state.ts';
+
+export interface TaskStatus {
+  Timestamp: string;
+  State: TaskState;
+  Message: string;
+  /** Why the task waits, was rejected or failed, in words. */
+  Err?: string;
+  ContainerStatus?: { ContainerID: string; PID: number; ExitCode: number };
+  PortStatus?: { Ports?: PortConfig[] };
+}
+
+export interface NetworkAttachment {
+  NetworkID: NetworkId;
+  /** In CIDR form, e.g. 10.50.0.10/24. */
+  Addresses: string[];
+  Aliases?: string[];
+}
+
+/** An event in a task's history: a new state or a new desired state. */
+export interface TaskMoment {
+  /** ms since the epoch. */
+  At: number;
+  State: TaskState;
+  Desired: DesiredState;
+  /** The node that it was assigned to. */
+  NodeID?: NodeId;
+  /** Why, in words. */
+  Text?: string;
+}
+
+export interface Task extends Meta<TaskId> {
+  ServiceID: ServiceId;
+  RevisionID: RevisionId;
+  /** From 1, for replicated services; absent for global ones, whose slot is their node. */
+  Slot?: number;
+  /** Absent until assigned; global tasks have it from the start. */
+  NodeID?: NodeId;
+  Labels: Labels;
+  Status: TaskStatus;
+  DesiredState: DesiredState;
+  NetworksAttachments?: NetworkAttachment[];
+  AssignedGenericResources?: GenericResource[];
+  /** For a job's task: the service's JobStatus.JobIteration it belongs to. */
+  JobIteration?: Version;
+  Private: {
+    /** The earliest start (restart delay); ms since the epoch. */
+    StartAt?: number;
+    /** The node with the slot's volumes, if slots are bound to them; the task runs there or waits. */
+    Home?: NodeId;
+    /** The task of the same slot that this one replaces. */
+    Replaces?: TaskId;
+    /**
+     * The task of the same slot that keeps running until this one is prepared (stop-first) and is stopped
+     * only then. Until this one is started, it only uses the resources that the other task has on its node.
+     */
+    TakesOver?: TaskId;
+    /** Why it replaces that task: it ended, its node was lost, it had another revision, or it is moved. */
+    Cause?: 'failure' | 'node' | 'update' | 'move';
+    /**
+     * Why it must leave its node although it runs there; `isUnreachable`: nothing can confirm that it has.
+     */
+    Eviction?: { Reason: string; isUnreachable?: true };
+    /** Why it is moved to another node; its replacement is started first, while it still runs. */
+    Move?: { Reason: string };
+    /** When this task's Status first reached running; ms since the epoch. Kept by the store. */
+    RunningSince?: number;
+    /** When this task's Status first was terminal; ms since the epoch. Kept by the store. */
+    EndedAt?: number;
+    /** When its DesiredState first went beyond running; ms since the epoch. Kept by the store. */
+    RetiredAt?: number;
+    /** Its history, the oldest event first, at most 24. Kept by the store. */
+    History?: TaskMoment[];
+  };
+}

@@ -1,0 +1,93 @@
+/**
+ * Cluster settings that Docker's API has no field for: labels of the cluster's spec, set by `shoal swarm update`.
+ * Pure.
+ */
+
+import type { CleanupPolicy } from '../generated/shoal/v1/CleanupPolicy.ts';
+import type { Labels, SwarmSpec } from '../objects/objects.ts';
+import { ShoalError } from '../runtime/errors.ts';
+import { parseDurationMs } from '../syntax/duration.ts';
+
+/** How many replicas a service may have. */
+export const maxReplicasLabel = 'shoal.max-replicas';
+/** How long tasks stay on a node whose daemon restarts, e.g. 90s; 0s: not at all. */
+export const restartGraceLabel = 'shoal.restart-grace';
+/** How long unused images and stopped containers stay on nodes, e.g. 168h; 0s: for ever. */
+export const cleanupAfterLabel = 'shoal.cleanup.after';
+/** With less free space on an engine's disk they are removed earlier, e.g. 20%; 0%: never. */
+export const cleanupMinFreeLabel = 'shoal.cleanup.min-free';
+
+export const defaultMaxReplicas = 100_000;
+export const defaultRestartGraceMs = 90_000;
+/** One group of managers supports up to a million objects. */
+export const highestMaxReplicas = 1_000_000;
+const longestRestartGraceMs = 24 * 3_600_000;
+
+/** The highest number of replicas of a service; the default when the label is missing or invalid. */
+export function maxReplicasOf(spec: Pick<SwarmSpec, 'Labels'> | undefined): number {
+  return parseMaxReplicas(spec?.Labels[maxReplicasLabel]) ?? defaultMaxReplicas;
+}
+
+/**
+ * How long the managers wait for a node that announced its restart, in ms; the default when the label is missing or
+ * invalid.
+ */
+export function restartGraceMsOf(spec: Pick<SwarmSpec, 'Labels'> | undefined): number {
+  return parseRestartGraceMs(spec?.Labels[restartGraceLabel]) ?? defaultRestartGraceMs;
+}
+
+/** The cleanup policy as agents get it. A rule whose label is missing or invalid is off. */
+export function cleanupPolicyOf(spec: Pick<SwarmSpec, 'Labels'> | undefined): CleanupPolicy {
+  return {
+    after_ms: parseDurationMs(spec?.Labels[cleanupAfterLabel] ?? '') ?? 0,
+    min_free_percent: parsePercent(spec?.Labels[cleanupMinFreeLabel] ?? '') ?? 0,
+  };
+}
+
+/** Throws 'invalid-argument' for invalid values of these settings. */
+export function checkClusterSettings(labels: Labels): void {
+  const replicas = labels[maxReplicasLabel];
+  if (replicas !== undefined && parseMaxReplicas(replicas) === undefined) {
+    throw invalid(maxReplicasLabel, `a whole number from 1 to ${highestMaxReplicas}`, replicas);
+  }
+  const grace = labels[restartGraceLabel];
+  if (grace !== undefined && parseRestartGraceMs(grace) === undefined) {
+    throw invalid(restartGraceLabel, 'a duration of at most 24h, such as 90s (0s: no grace)', grace);
+  }
+  const after = labels[cleanupAfterLabel];
+  if (after !== undefined && parseDurationMs(after) === undefined) {
+    throw invalid(cleanupAfterLabel, 'a duration such as 168h (0s: off)', after);
+  }
+  const free = labels[cleanupMinFreeLabel];
+  if (free !== undefined && parsePercent(free) === undefined) {
+    throw invalid(cleanupMinFreeLabel, 'a percentage below 100, such as 20% (0%: off)', free);
+  }
+}
+
+function parsePercent(text: string): number | undefined {
+  return /^\d{1,2}%?$/.test(text) ? Number.parseInt(text, 10) : undefined;
+}
+
+function parseMaxReplicas(text: string | undefined): number | undefined {
+  if (text === undefined || !/^[1-9]\d{0,6}$/.test(text)) return undefined;
+  const count = Number(text);
+  return count <= highestMaxReplicas ? count : undefined;
+}
+
+function parseRestartGraceMs(text: string | undefined): number | undefined {
+  const durationMs = text === undefined ? undefined : parseDurationMs(text);
+  return durationMs !== undefined && durationMs <= longestRestartGraceMs ? durationMs : undefined;
+}
+
+function invalid(label: string, wanted: string, value: string): ShoalError {
+  return new ShoalError(
+    'invalid-argument',
+    `Spec.Labels: ${label} must be ${wanted}, not ${JSON.stringify(value)}`,
+  );
+}
+
+/**
+ * The label of the cluster's spec with the time after a certificate's expiry within which a node may re-enrol, e.g.
+ * 720h; 0s: never.
+ */
+export const returnWithinLabel = 'shoal.return-within';

@@ -1,0 +1,94 @@
+/**
+ * The host privileges that a service asks for, and those that the cluster allows, which are none by default. The
+ * cluster's setting is a label of its spec, as Docker's API has no field for it.
+ */
+import type { Labels, SwarmSpec } from '../objects/objects.ts';
+import { ShoalError } from '../runtime/errors.ts';
+import type { Privileges } from './privileges.ts';
+import { optionLabel, type ServiceOptions, serviceOption } from './service-options.ts';
+
+/** The label of the cluster's spec with the allowed grants: comma-separated, or `all`. */
+export const allowLabel = 'shoal.allow-privileges';
+
+export const grants = ['privileged', 'devices', 'security-opt', 'ipc', 'pid'] as const;
+export type Grant = (typeof grants)[number];
+
+const options = [
+  'privileged',
+  'devices',
+  'securityOpt',
+  'ipc',
+  'pid',
+  'shmSize',
+  'gpu',
+] as const satisfies readonly (keyof ServiceOptions)[];
+
+/** The privileges in a service's labels; undefined when there are none. */
+export function privilegesOf(labels: Labels): Privileges | undefined {
+  if (!options.some((option) => labels[optionLabel(option)] !== undefined)) return undefined;
+  const devices = serviceOption(labels, 'devices');
+  const securityOpt = serviceOption(labels, 'securityOpt');
+  const ipc = serviceOption(labels, 'ipc');
+  const shmBytes = serviceOption(labels, 'shmSize');
+  const gpu = serviceOption(labels, 'gpu');
+  const asked: Privileges = {
+    ...(serviceOption(labels, 'privileged') && { privileged: true }),
+    ...(devices.length > 0 && { devices }),
+    ...(securityOpt.length > 0 && { securityOpt }),
+    ...(ipc !== undefined && { ipc }),
+    ...(serviceOption(labels, 'pid') && { pid: 'host' }),
+    ...(shmBytes !== undefined && { shmBytes }),
+    ...(gpu !== undefined && { gpu }),
+  };
+  return Object.keys(asked).length > 0 ? asked : undefined;
+}
+
+/**
+ * The grants that privileges require. Private shared memory and options that only restrict the container require
+ * none.
+ */
+export function grantsFor(asked: Privileges): Grant[] {
+  const needs: Record<Grant, boolean> = {
+    privileged: asked.privileged === true,
+    devices: asked.devices !== undefined || asked.gpu !== undefined,
+    'security-opt': (asked.securityOpt ?? []).some((option) => option !== 'no-new-privileges'),
+    ipc: asked.ipc === 'host',
+    pid: asked.pid === 'host',
+  };
+  return grants.filter((grant) => needs[grant]);
+}
+
+/** Parses the setting. Throws 'invalid-argument' when it is not valid. */
+export function readGrants(value: string): Grant[] {
+  const words = value.split(',').map((word) => word.trim());
+  if (value === 'all') return [...grants];
+  if (value === 'none' || value === '') return [];
+  const unknown = words.find((word) => !grants.some((grant) => grant === word));
+  if (unknown === undefined) return grants.filter((grant) => words.includes(grant));
+  throw new ShoalError(
+    'invalid-argument',
+    `Spec.Labels: ${allowLabel} must be all, none, or some of ${grants.join(', ')} with commas between, not ${JSON.stringify(value)}`,
+  );
+}
+
+/** Throws 'permission-denied' when a service asks for privileges that the cluster does not allow. */
+export function requireGrants(cluster: SwarmSpec | undefined, labels: Labels): void {
+  const asked = privilegesOf(labels);
+  if (asked === undefined) return;
+  const allowed = allowedBy(cluster);
+  const missing = grantsFor(asked).filter((grant) => !allowed.includes(grant));
+  if (missing.length === 0) return;
+  const all = grants.filter((grant) => allowed.includes(grant) || missing.includes(grant));
+  throw new ShoalError(
+    'permission-denied',
+    `this cluster does not let services have ${missing.join(', ')}: they reach out of their container. To allow it: shoal swarm update --allow-privileges ${all.join(',')}`,
+  );
+}
+
+function allowedBy(cluster: SwarmSpec | undefined): readonly Grant[] {
+  try {
+    return readGrants(cluster?.Labels[allowLabel] ?? '');
+  } catch {
+    return [];
+  }
+}

@@ -1,0 +1,413 @@
+/**
+ * Service options: settings that Docker's API has no field for. They are labels `shoal.*` of the service (in a
+ * compose file `deploy.labels`), which every client preserves when it updates a service. This file has the only
+ * table of them; a spec with an unknown label or an invalid value is refused.
+ *
+ * Changing such a label restarts no task, as a service's labels are not a property of its containers
+ * (dirty-task.ts).
+ */
+import { type Labels, stackLabel } from '../objects/objects.ts';
+import { ShoalError } from '../runtime/errors.ts';
+import { parseDurationMs } from '../syntax/duration.ts';
+import { parseSelector } from '../syntax/metric-selector.ts';
+import { isTimezone, scheduleFault } from './cron-schedule.ts';
+import { type DockerSocketTarget, dockerSocketTargets } from './docker-socket.ts';
+import { isolationForm, parseIsolation } from './isolation.ts';
+import { type Device, type IpcMode, ipcModes, parseDevice, parseSecurityOption } from './privileges.ts';
+import { parseRotation, type Rotation } from './rotation.ts';
+
+/** The prefix of Shoal's own labels. */
+export const optionPrefix = 'shoal.';
+
+export const dependencyConditions = [
+  'service_started',
+  'service_healthy',
+  'service_completed_successfully',
+] as const;
+export type DependencyCondition = (typeof dependencyConditions)[number];
+
+/** A service that must meet a condition before tasks of another one may start. */
+export interface Dependency {
+  /** The name as written: one within the service's own stack, or a full service name. */
+  readonly service: string;
+  readonly condition: DependencyCondition;
+}
+
+/** When tasks of a node that is down are replaced; `afterMs` 0: at once, infinite: never. */
+export interface PartitionPolicy {
+  readonly afterMs: number;
+}
+
+/** How a service's tasks leave a drained node. */
+const drainOrders = ['start-first', 'stop-first', 'at-once'] as const;
+export type DrainOrder = (typeof drainOrders)[number];
+
+const ingressModes = ['all', 'local', 'proxy-protocol'] as const;
+
+/** The options of one service, with defaults for missing labels. */
+export interface ServiceOptions {
+  /**
+   * The targets of a node's published ingress ports: tasks on all nodes, or only its own; 'proxy-protocol': tasks
+   * on all nodes, with the client's address in a header.
+   */
+  readonly ingress: (typeof ingressModes)[number];
+  /** What its tasks wait for before they start. */
+  readonly dependsOn: readonly Dependency[];
+  /** How tasks get a new version of a config or secret. */
+  readonly rotate: Rotation;
+  /** When tasks on a node that is down are replaced. */
+  readonly partition: PartitionPolicy;
+  /**
+   * How long an agent without a connection to the managers waits before it stops a task, in ms; undefined: it does
+   * not stop it.
+   */
+  readonly 'partition.stopOnIsolation': number | undefined;
+  /** How tasks leave a drained node; undefined: as in updates. */
+  readonly drain: DrainOrder | undefined;
+  /** How many tasks at a time are moved automatically to less loaded nodes; 0: none. */
+  readonly rebalance: number;
+  /**
+   * The percentage of new connections to tasks of the new revision during an update; undefined: as many as to any
+   * task.
+   */
+  readonly 'rollout.share': number | undefined;
+  /** A job's schedule, in the form of nextRunAt; undefined: it runs at once and when forced. */
+  readonly cron: string | undefined;
+  /** The time zone of the schedule. */
+  readonly 'cron.timezone': string;
+  /** How a run that is not finished affects the next one; see orchestrator/cron.ts. */
+  readonly 'cron.overlap': 'allow' | 'forbid' | 'replace';
+  /** How many finished runs are kept in the history. */
+  readonly 'cron.history': number;
+  /** The containers' host privileges, combined in privilege-grants.ts. */
+  readonly privileged: boolean;
+  readonly devices: readonly Device[];
+  readonly securityOpt: readonly string[];
+  readonly ipc: IpcMode | undefined;
+  readonly pid: 'host' | undefined;
+  /** Bytes of /dev/shm. */
+  readonly shmSize: number | undefined;
+  readonly gpu: string | undefined;
+  /** Autoscaling, combined in autoscaling.ts. Without `max` the service is not autoscaled. */
+  readonly 'autoscale.min': number;
+  readonly 'autoscale.max': number | undefined;
+  readonly 'autoscale.metric':
+    | { readonly kind: 'cpu' | 'memory' }
+    | { readonly kind: 'prometheus'; readonly name: string };
+  /** The target for one task: a percentage of its reservation, a size in bytes, or an amount of the metric. */
+  readonly 'autoscale.target':
+    | { readonly kind: 'percent' | 'size' | 'amount'; readonly value: number }
+    | undefined;
+  readonly 'autoscale.upWindow': number;
+  readonly 'autoscale.downWindow': number;
+  readonly 'autoscale.cooldown': number;
+  readonly 'autoscale.source': string | undefined;
+  readonly 'autoscale.port': number | undefined;
+  readonly 'autoscale.path': string;
+  /** Whether a slot always runs on its first node, where its volumes are. */
+  readonly 'volume.sticky': boolean;
+  /** What answers on the Docker socket that its containers mount. */
+  readonly dockerSocket: DockerSocketTarget;
+}
+
+interface Option<T> {
+  /** The value without the label. */
+  readonly absent: T;
+  /** Parses the label's value; throws BadOption with a description of valid values. */
+  parse(value: string): T;
+}
+
+/** Describes the valid values, as the end of a sentence. */
+class BadOption extends Error {}
+
+/** The parser and default of each option. The label of `dependsOn` is `shoal.depends-on`, and so on. */
+const options: { readonly [K in keyof ServiceOptions]: Option<ServiceOptions[K]> } = {
+  ingress: { absent: 'all', parse: (value) => oneOf(ingressModes, value) },
+  dependsOn: { absent: [], parse: parseDependencies },
+  rotate: { absent: { kind: 'restart' }, parse: parseRotate },
+  partition: { absent: { afterMs: 0 }, parse: parsePartition },
+  'partition.stopOnIsolation': { absent: undefined, parse: parseStopOnIsolation },
+  drain: { absent: undefined, parse: (value) => oneOf(drainOrders, value) },
+  rebalance: { absent: 0, parse: parseRebalance },
+  'rollout.share': { absent: undefined, parse: parseShare },
+  cron: { absent: undefined, parse: parseSchedule },
+  'cron.timezone': { absent: 'UTC', parse: parseTimezone },
+  'cron.overlap': { absent: 'forbid', parse: (value) => oneOf(['allow', 'forbid', 'replace'], value) },
+  'cron.history': { absent: 10, parse: (value) => parseNumber(value, 0, 100) },
+  privileged: { absent: false, parse: (value) => oneOf(['true', 'false'], value) === 'true' },
+  devices: { absent: [], parse: (value) => parseList(value, parseDevice, deviceForm) },
+  securityOpt: { absent: [], parse: (value) => parseList(value, parseSecurityOption, securityForm) },
+  ipc: { absent: undefined, parse: (value) => oneOf(ipcModes, value) },
+  pid: { absent: undefined, parse: (value) => oneOf(['host'] as const, value) },
+  shmSize: { absent: undefined, parse: parseSize },
+  gpu: { absent: undefined, parse: parseResourceKind },
+  'autoscale.min': { absent: 1, parse: (value) => parseNumber(value, 0, 10_000) },
+  'autoscale.max': { absent: undefined, parse: (value) => parseNumber(value, 1, 10_000) },
+  'autoscale.metric': { absent: { kind: 'cpu' }, parse: parseMetric },
+  'autoscale.target': { absent: undefined, parse: parseTarget },
+  'autoscale.upWindow': { absent: 0, parse: parseWindow },
+  'autoscale.downWindow': { absent: 300_000, parse: parseWindow },
+  'autoscale.cooldown': { absent: 30_000, parse: parseWindow },
+  'autoscale.source': { absent: undefined, parse: parseServiceName },
+  'autoscale.port': { absent: undefined, parse: (value) => parseNumber(value, 1, 65_535) },
+  'autoscale.path': { absent: '/metrics', parse: parsePath },
+  'volume.sticky': { absent: false, parse: (value) => oneOf(['true', 'false'], value) === 'true' },
+  dockerSocket: { absent: 'cluster', parse: (value) => oneOf(dockerSocketTargets, value) },
+};
+
+/** The label of an option. */
+export function optionLabel(option: keyof ServiceOptions): string {
+  return labelOf[option];
+}
+
+const names = Object.keys(options) as (keyof ServiceOptions)[];
+const labelOf = Object.fromEntries(
+  names.map((option) => [
+    option,
+    optionPrefix + option.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`),
+  ]),
+) as Readonly<Record<keyof ServiceOptions, string>>;
+const byLabel = new Map(names.map((option) => [labelOf[option], option]));
+
+/**
+ * Reads all options. Throws ShoalError 'invalid-argument' for the first unknown label with Shoal's prefix, and for
+ * invalid values.
+ */
+export function readServiceOptions(labels: Labels): ServiceOptions {
+  const read: Record<string, unknown> = {};
+  for (const name of names) read[name] = options[name].absent;
+  for (const [label, value] of Object.entries(labels)) {
+    if (!label.startsWith(optionPrefix)) continue;
+    const option = byLabel.get(label);
+    if (option === undefined) throw unknownOption(label);
+    read[option] = readOption(option, value);
+  }
+  return read as unknown as ServiceOptions;
+}
+
+/**
+ * Reads one option of a stored service. A value stored by an older version that is no longer valid counts as
+ * missing.
+ */
+export function serviceOption<K extends keyof ServiceOptions>(labels: Labels, option: K): ServiceOptions[K] {
+  const value = labels[optionLabel(option)];
+  if (value === undefined) return options[option].absent;
+  try {
+    return options[option].parse(value);
+  } catch {
+    return options[option].absent;
+  }
+}
+
+/** The schedule of a job. */
+export interface CronOptions {
+  readonly schedule: string;
+  readonly timezone: string;
+  readonly overlap: ServiceOptions['cron.overlap'];
+  readonly history: number;
+}
+
+/** The schedule of a stored job; undefined without one. */
+export function cronOptions(labels: Labels): CronOptions | undefined {
+  const schedule = serviceOption(labels, 'cron');
+  if (schedule === undefined) return undefined;
+  return {
+    schedule,
+    timezone: serviceOption(labels, 'cron.timezone'),
+    overlap: serviceOption(labels, 'cron.overlap'),
+    history: serviceOption(labels, 'cron.history'),
+  };
+}
+
+/** Throws 'invalid-argument' when labels are not valid for the service's mode. */
+export function checkOptionsForMode(labels: Labels, isJob: boolean): void {
+  const about = Object.keys(labels).find((label) => label.startsWith(`${optionPrefix}cron`));
+  if (about === undefined) return;
+  const wrong = isJob
+    ? labels[optionLabel('cron')] === undefined && 'says nothing without shoal.cron, the schedule'
+    : 'is for jobs: a service of mode replicated-job or global-job runs by a schedule';
+  if (wrong) throw new ShoalError('invalid-argument', `ServiceSpec.Labels: ${about} ${wrong}`);
+}
+
+function readOption(option: keyof ServiceOptions, value: string): unknown {
+  try {
+    return options[option].parse(value);
+  } catch (error) {
+    if (!(error instanceof BadOption)) throw error;
+    throw new ShoalError(
+      'invalid-argument',
+      `ServiceSpec.Labels: ${optionLabel(option)} ${error.message}, not ${JSON.stringify(value)}`,
+    );
+  }
+}
+
+function unknownOption(label: string): ShoalError {
+  return new ShoalError(
+    'invalid-argument',
+    `ServiceSpec.Labels: "${label}" is no label that Shoal knows; labels that begin with "${optionPrefix}" are its own: ${[...byLabel.keys()].join(', ')}`,
+  );
+}
+
+// ---------------------------------------------------------------- values
+
+function oneOf<T extends string>(allowed: readonly T[], value: string): T {
+  const found = allowed.find((one) => one === value);
+  if (found === undefined) throw new BadOption(`must be one of ${allowed.join(', ')}`);
+  return found;
+}
+
+function parseShare(value: string): number {
+  const percent = /^(\d{1,2})%?$/.exec(value)?.[1];
+  if (percent !== undefined && Number(percent) >= 1) return Number(percent);
+  throw new BadOption('must be a share of new connections from 1% to 99%');
+}
+
+function parseNumber(value: string, lowest: number, highest: number): number {
+  const number = /^\d{1,9}$/.test(value) ? Number(value) : Number.NaN;
+  if (number >= lowest && number <= highest) return number;
+  throw new BadOption(`must be a whole number from ${lowest} to ${highest}`);
+}
+
+const deviceForm =
+  'must be devices with commas between: /dev/NAME, :/dev/NAME of the container, and of rwm behind another colon';
+const securityForm =
+  'must be no-new-privileges, seccomp=unconfined, systempaths=unconfined, apparmor=PROFILE or label=…, with commas between (a profile of seccomp is a file: not supported)';
+
+function parseList<T>(value: string, read: (part: string) => T | undefined, form: string): T[] {
+  return value.split(',').map((part) => {
+    const one = read(part.trim());
+    if (one === undefined) throw new BadOption(form);
+    return one;
+  });
+}
+
+function parseSize(value: string): number {
+  const [, amount, unit] = /^([1-9]\d{0,11})(k|m|g)?b?$/i.exec(value) ?? [];
+  if (amount === undefined) throw new BadOption('must be a size, such as 64m or 1g');
+  const bytes = Number(amount) * 1024 ** ' kmg'.indexOf((unit ?? ' ').toLowerCase());
+  if (bytes > Number.MAX_SAFE_INTEGER) throw new BadOption('must be a size that a host can have');
+  return bytes;
+}
+
+function parseResourceKind(value: string): string {
+  if (/^[\w.-]{1,64}$/.test(value)) return value;
+  throw new BadOption('must be the kind of a generic resource that the service reserves, such as gpu');
+}
+
+function parseMetric(value: string): ServiceOptions['autoscale.metric'] {
+  if (value === 'cpu' || value === 'memory') return { kind: value };
+  const name = value.startsWith('prometheus:') ? value.slice('prometheus:'.length).trim() : '';
+  if (parseSelector(name)) return { kind: 'prometheus', name };
+  throw new BadOption(
+    'must be cpu, memory or prometheus:NAME, the name of a metric, perhaps with labels: prometheus:jobs{queue="mail"}',
+  );
+}
+
+function parseTarget(value: string): ServiceOptions['autoscale.target'] {
+  const percent = /^(\d{1,6}(?:\.\d+)?)%$/.exec(value)?.[1];
+  if (Number(percent) > 0) return { kind: 'percent', value: Number(percent) };
+  if (/^[1-9]\d*[kmg]b?$/i.test(value)) return { kind: 'size', value: parseSize(value) };
+  if (/^\d{1,12}(?:\.\d{1,9})?$/.test(value) && Number(value) > 0)
+    return { kind: 'amount', value: Number(value) };
+  throw new BadOption('must be a percentage (70%), a size (200m), or an amount of a metric (25), above 0');
+}
+
+function parseWindow(value: string): number {
+  const durationMs = value === '0' ? 0 : parseDurationMs(value);
+  if (durationMs !== undefined && durationMs <= 24 * 3_600_000) return durationMs;
+  throw new BadOption('must be a duration, such as 90s or 5m, of a day at most');
+}
+
+function parseServiceName(value: string): string {
+  if (serviceName.test(value)) return value;
+  throw new BadOption('must be the name of a service');
+}
+
+function parsePath(value: string): string {
+  if (/^\/[\w./~%?&=+-]{0,200}$/.test(value)) return value;
+  throw new BadOption('must be a path, such as /metrics');
+}
+
+function parseSchedule(value: string): string {
+  const fault = scheduleFault(value);
+  if (fault !== undefined) throw new BadOption(fault);
+  return value;
+}
+
+function parseTimezone(value: string): string {
+  if (isTimezone(value)) return value;
+  throw new BadOption('must be a name of the time zone database (Europe/Berlin)');
+}
+
+function parseRotate(value: string): Rotation {
+  const rotation = parseRotation(value);
+  if (rotation === undefined) {
+    throw new BadOption('must be restart, none, or signal: and a signal that can be handled (signal:SIGHUP)');
+  }
+  return rotation;
+}
+
+const dependencyForm =
+  'must be names of services with commas between, each with a condition behind a colon if it is not service_started (db:service_healthy,migrate:service_completed_successfully)';
+const serviceName = /^[a-zA-Z0-9](?:[a-zA-Z0-9_-]*[a-zA-Z0-9])?$/;
+
+function parseDependencies(value: string): Dependency[] {
+  const dependencies = value.split(',').map((part): Dependency => {
+    const [service = '', condition = 'service_started', ...more] = part.trim().split(':');
+    const known = dependencyConditions.find((one) => one === condition);
+    if (!serviceName.test(service) || known === undefined || more.length > 0) {
+      throw new BadOption(dependencyForm);
+    }
+    return { service, condition: known };
+  });
+  const seen = new Set<string>();
+  for (const { service } of dependencies) {
+    if (seen.has(service)) throw new BadOption(`must name each service once (${service} is there twice)`);
+    seen.add(service);
+  }
+  return dependencies;
+}
+
+/** 100 years; much later dates can't be represented. */
+const longestWaitMs = 100 * 365 * 24 * 3_600_000;
+
+function parsePartition(value: string): PartitionPolicy {
+  if (value === 'replace') return { afterMs: 0 };
+  if (value === 'never') return { afterMs: Number.POSITIVE_INFINITY };
+  const afterMs = value.startsWith('wait:') ? parseDurationMs(value.slice('wait:'.length)) : undefined;
+  if (afterMs === undefined) {
+    throw new BadOption('must be replace, never or wait:<duration>, such as wait:10m');
+  }
+  return { afterMs: afterMs > longestWaitMs ? Number.POSITIVE_INFINITY : afterMs };
+}
+
+function parseStopOnIsolation(value: string): number | undefined {
+  const limit = parseIsolation(value);
+  if (limit === undefined) throw new BadOption(isolationForm);
+  return limit === 'never-stops' ? undefined : limit;
+}
+
+function parseRebalance(value: string): number {
+  if (value === 'off') return 0;
+  if (value === 'on') return 1;
+  if (/^[1-9]\d{0,3}$/.test(value)) return Number(value);
+  throw new BadOption('must be on, off or how many tasks to move at a time, such as 2');
+}
+
+/** Formats `dependencies` as the label's value. */
+export function formatDependencies(dependencies: readonly Dependency[]): string {
+  return dependencies
+    .map(({ service, condition }) => (condition === 'service_started' ? service : `${service}:${condition}`))
+    .join(',');
+}
+
+/** The service names that a dependency may refer to: first one in the service's own stack, then any. */
+export function namesOfDependency(labels: Labels, dependency: Dependency): string[] {
+  const stack = labels[stackLabel];
+  return stack ? [`${stack}_${dependency.service}`, dependency.service] : [dependency.service];
+}
+
+/** All service names that a service with `labels` may depend on. */
+export function dependencyNames(labels: Labels): string[] {
+  return serviceOption(labels, 'dependsOn').flatMap((one) => namesOfDependency(labels, one));
+}

@@ -1,0 +1,40 @@
+/** Compiling compose files in tests. */
+import { type CompiledStack, type ComposeInput, compileCompose } from '../../../proto/compose/compose.ts';
+
+/** The labels of all objects of stack `app`. */
+export const stackLabels = { 'com.docker.stack.namespace': 'app' };
+
+/** Compiles `content` (or several files, merged) as stack `app`, from /home/me/app/compose.yml. */
+export function compile(
+  content: string | readonly string[],
+  files: Record<string, string> = {},
+  environment: ComposeInput['environment'] = {},
+): CompiledStack {
+  const contents = typeof content === 'string' ? [content] : content;
+  return compileCompose(
+    {
+      files: contents.map((text, index) => ({
+        path: `/home/me/app/${index === 0 ? 'compose' : `over${index}`}.yml`,
+        content: text,
+      })),
+      environment,
+      readFile: (path) => files[path],
+    },
+    'app',
+  );
+}
+
+/** A file with one service `web` of these lines. */
+export function web(...lines: string[]): string {
+  return ['services:', '  web:', '    image: nginx', ...lines.map((line) => `    ${line}`)].join('\n');
+}
+
+/** The messages of the error that `run` throws, one per line, without the directory. */
+export function complaints(run: () => unknown): string[] {
+  try {
+    run();
+  } catch (error) {
+    return (error as Error).message.replaceAll('/home/me/app/', '').split('\n');
+  }
+  return [];
+}
