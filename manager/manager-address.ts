@@ -2,8 +2,9 @@
  * Changes a manager's address in the Raft group. In: the address that the manager advertises now. Out: a membership
  * change, from which the other managers, the agents and the join commands get that address.
  */
-import { createChannel, type NodeIdentity, type RequireCaller, type RpcServer } from '../proto/rpc/grpc.ts';
+import type { NodeIdentity, RequireCaller, RpcServer } from '../proto/rpc/grpc.ts';
 import { unaryHandler } from '../proto/rpc/grpc-status.ts';
+import { withManagerChannel } from '../proto/rpc/manager-channel.ts';
 import { isShoalError, messageOf, ShoalError } from '../proto/runtime/errors.ts';
 import { type Clock, delay, type Log } from '../proto/runtime/runtime.ts';
 import { notLeader } from './dispatcher/session-errors.ts';
@@ -127,11 +128,7 @@ async function requestChange({
       'no leader can be reached. If most managers have new addresses, see "A host gets another address" in operations.md',
     );
   }
-  const own = identity();
-  const channel = createChannel(leader, { identity: own, roots: own.rootsPem, serverName: 'swarm-manager' });
-  try {
-    await channel.call('ManagerAddress', 'Change', { address }, { deadline: clock.now() + callTimeoutMs });
-  } finally {
-    channel.close();
-  }
+  await withManagerChannel(leader, identity(), (channel) =>
+    channel.call('ManagerAddress', 'Change', { address }, { deadline: clock.now() + callTimeoutMs }),
+  );
 }

@@ -10,20 +10,18 @@ import type { BackupFacts } from '../proto/backup/backup-file.ts';
 import type { NodeId } from '../proto/objects/ids.ts';
 import { sameValue } from '../proto/objects/spec-normalization.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
-import { isShoalError, messageOf, ShoalError } from '../proto/runtime/errors.ts';
-import { type Clock, delay, type Log, type Random, type Timer } from '../proto/runtime/runtime.ts';
+import { isShoalError, ShoalError } from '../proto/runtime/errors.ts';
+import { delay, type Random } from '../proto/runtime/runtime.ts';
 import { allocate } from './allocator/allocator.ts';
 import type { ManagedCluster } from './api/api-host.ts';
 import type { RestoredState } from './backup/restore.ts';
 import { type Authority, CertificateIssuer, x509Authority } from './ca/certificate-issuer.ts';
 import type { Dispatcher } from './dispatcher/dispatcher.ts';
-import { runInSlices } from './event-loop/time-slicing.ts';
-import { Leader, type LeaderOptions } from './leader/leader.ts';
+import { KeySealer, type KeySealerOptions } from './key-sealer.ts';
+import type { Leader, LeaderOptions } from './leader/leader.ts';
+import { Leadership } from './leader/leadership.ts';
 import { refuseReplaced } from './leader/role-manager.ts';
 import { type ApplyResult, type Change, type Entry, encodeEntry } from './model/change.ts';
-import type { Disk } from './raft/log/disk.ts';
-import { sealKeyFile, switchDataKey, withNewDataKey } from './raft/log/key-file.ts';
-import type { DataKeys } from './raft/log/sealer.ts';
 import { createRaftNode } from './raft/node-factory.ts';
 import type {
   Member,
@@ -36,45 +34,25 @@ import type {
 import { raftOptionsOf } from './raft-options.ts';
 import { Store } from './store/store.ts';
 
-export interface ManagerOptions {
+/** The options that a manager passes on to the leader's components. */
+type LeaderSettings = Omit<LeaderOptions, 'store' | 'raft' | 'propose' | 'selfNodeId'>;
+
+export interface ManagerOptions extends KeySealerOptions, LeaderSettings {
   readonly nodeId: NodeId;
   readonly start: RaftStart;
   /** The first entry of a new cluster; only with start.kind 'bootstrap'. */
   readonly firstChanges?: readonly Change[];
   /** The state before the first entry; only with start.kind 'bootstrap' and its `after`. */
   readonly restored?: RestoredState;
-  readonly disk: Disk;
-  readonly dataKeys: DataKeys;
-  /** The unlock key that seals the file of data keys at present; undefined when it is not sealed. */
-  readonly sealedUnder?: string | undefined;
-  /**
-   * Seals the node's own key on disk in the same way as the data keys, which `alongside` seals. When absent, only the
-   * data keys are sealed.
-   */
-  readonly sealIdentity?:
-    | ((unlockKey: string | undefined, alongside: () => Promise<void>) => Promise<void>)
-    | undefined;
   readonly transport: RaftTransport;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
   readonly observeCommit?: (latencyMs: number) => void;
-  readonly observeSchedulingDelay?: (delayMs: number) => void;
-  readonly observeConvergence?: (tookMs: number) => void;
-  /** Whether agents are waiting for this manager to accept their connections. */
-  readonly isBehind?: () => boolean;
-  /** How the leader tests whether a host is up while its daemon is stopped. */
-  readonly probeHost?: LeaderOptions['probeHost'];
-  readonly clockReader?: LeaderOptions['clockReader'];
   /** Called when the member can't continue (a damaged log, a disk error): the process should exit. */
   readonly onFailure: (error: unknown) => void;
   /** An empty store to use; created when absent. */
   readonly store?: Store;
-  /** Creates the reconcilers while this manager leads; `decisions` of leader.ts when absent. */
-  readonly decide?: LeaderOptions['decide'];
-  /** Raft's settings where they are not the defaults; see RaftNodeOptions. */
   /** How certificates are issued and read; with the cluster's key when absent. */
   readonly authority?: Authority;
+  /** Raft's settings where they are not the defaults; see RaftNodeOptions. */
   readonly tuning?: {
     readonly tickMs?: number;
     readonly electionTicks?: number;
@@ -89,8 +67,6 @@ export interface ManagerOptions {
 const bootstrapIndex = 1;
 const raftIdBytes = 6;
 const applyPollMs = 5;
-const sealRetryMs = 5_000;
-const leadRetryMs = 200;
 const selfIssueTimeoutMs = 10_000;
 /** How often a proposal gets new addresses when others have been assigned the same ones. */
 const maxAllocations = 10;
@@ -101,19 +77,12 @@ export class Manager {
   readonly certificates: CertificateIssuer;
   readonly nodeId: NodeId;
   readonly #options: ManagerOptions;
-  #leader: Leader | undefined;
-  /** The term for which the leader's components are about to start. */
-  #startingTerm: number | undefined;
+  readonly #keySealer: KeySealer;
+  readonly #leadership: Leadership;
   #stopped = false;
   readonly #stopWatching: () => void;
-  /** The key that seals the file of data keys; undefined while autolock is off. */
-  #unlockKey: string | undefined;
-  #sealing: Promise<void> | undefined;
-  #sealRetry: Timer | undefined;
-  #hasCaughtUp = false;
   /** Resolves after the last entry with allocations. */
   #lastAllocation: Promise<void> = Promise.resolve();
-  #catchingUp = false;
 
   private constructor(options: ManagerOptions, store: Store, raft: RaftNode) {
     this.#options = options;
@@ -130,8 +99,10 @@ export class Manager {
       log,
       authority: options.authority,
     });
-    this.#unlockKey = options.sealedUnder;
-    const stopStore = store.onCommit(() => this.#sealKeys());
+    this.#keySealer = new KeySealer(options, store, raft);
+    const propose = (changes: readonly Change[]) => this.#proposeAsLeader(changes);
+    this.#leadership = new Leadership({ ...options, store, raft, propose, selfNodeId: this.nodeId });
+    const stopStore = store.onCommit(() => this.#keySealer.update());
     const stopRaft = raft.onChange((status) => this.#onRaft(status));
     this.#stopWatching = () => {
       stopStore();
@@ -170,12 +141,12 @@ export class Manager {
 
   /** This manager's dispatcher; undefined while another manager leads. */
   dispatcher(): Dispatcher | undefined {
-    return this.#leader?.dispatcher;
+    return this.leading()?.dispatcher;
   }
 
   /** The leader's components; undefined while another manager leads. */
   leading(): Leader | undefined {
-    return this.#leader;
+    return this.#leadership.leader;
   }
 
   /** The leader, as far as this manager knows. */
@@ -347,142 +318,15 @@ export class Manager {
     }
     this.#stopped = true;
     this.#stopWatching();
-    this.#stopLeading();
-    this.#sealRetry?.cancel();
-    await this.#sealing;
+    this.#leadership.stop();
+    await this.#keySealer.stop();
     await this.raft.stop();
-  }
-
-  /** Seals the file of data keys again when autolock was switched or its key was replaced. */
-  #sealKeys(): void {
-    const cluster = this.store.cluster();
-    const wanted = cluster?.Private.UnlockKey;
-    // A manager that has not received the cluster's state has no key, but there may be one.
-    if (!cluster || wanted === this.#unlockKey || this.#sealing || this.#stopped) return;
-    if (!this.#hasCaughtUp) {
-      void this.#catchUp();
-      return;
-    }
-    const { clock, log } = this.#options;
-    this.#sealing = this.#sealUnder(wanted).then(
-      () => {
-        this.#sealing = undefined;
-        this.#sealKeys();
-      },
-      (error) => {
-        log.error(
-          { error: messageOf(error) },
-          'can’t seal this manager’s keys with the new unlock key; trying again in 5 s',
-        );
-        if (this.#stopped) return;
-        this.#sealRetry = clock.after(sealRetryMs, () => {
-          this.#sealing = undefined;
-          this.#sealKeys();
-        });
-      },
-    );
-  }
-
-  /** After a restart the store is outdated for some time. Nothing must be unsealed because of that state. */
-  async #catchUp(): Promise<void> {
-    if (this.#catchingUp) return;
-    this.#catchingUp = true;
-    try {
-      await this.raft.readBarrier();
-      this.#hasCaughtUp = true;
-    } catch {
-      return; // nobody leads; the next change of that tries again
-    } finally {
-      this.#catchingUp = false;
-    }
-    if (!this.#stopped) this.#sealKeys();
-  }
-
-  /** A data key that was stored unsealed is not used any more: the log continues with a new one. */
-  async #sealUnder(unlockKey: string | undefined): Promise<void> {
-    const { disk, random, dataKeys, sealIdentity } = this.#options;
-    const wasOpen = this.#unlockKey === undefined;
-    const next = unlockKey !== undefined && wasOpen ? withNewDataKey(dataKeys, random) : dataKeys;
-    const sealDataKeys = () => sealKeyFile(disk, random, next, unlockKey);
-    await (sealIdentity ? sealIdentity(unlockKey, sealDataKeys) : sealDataKeys());
-    this.#unlockKey = unlockKey;
-    if (next !== dataKeys) switchDataKey(dataKeys, next);
   }
 
   #onRaft(status: RaftStatus): void {
     if (this.#stopped) return;
-    this.#sealKeys();
-    if (status.role === 'leader' && !this.#leader) void this.#startLeading(status.term);
-    if (status.role !== 'leader') this.#stopLeading();
-  }
-
-  #leadsIn(term: number): boolean {
-    const status = this.raft.status();
-    return !this.#stopped && status.role === 'leader' && status.term === term;
-  }
-
-  /**
-   * Waits until everything acknowledged before `term` is applied here. Returns whether this manager still leads in
-   * that term.
-   */
-  async #catchUpToLead(term: number): Promise<boolean> {
-    const { clock, log } = this.#options;
-    while (this.#leadsIn(term)) {
-      try {
-        await this.raft.readBarrier();
-        return this.#leadsIn(term);
-      } catch (error) {
-        if (!this.#leadsIn(term)) return false;
-        // The log is long or the disk is slow. No other manager takes over, because the others follow this one.
-        const { appliedIndex, lastIndex } = this.raft.status();
-        const fields = { term, appliedIndex, lastIndex, error: messageOf(error) };
-        log.warn(
-          fields,
-          'this manager leads, but has not applied its log yet; it schedules no tasks until then',
-        );
-        await delay(clock, leadRetryMs);
-      }
-    }
-    return false;
-  }
-
-  /** Starts the leader's components when everything acknowledged before is applied here. */
-  async #startLeading(term: number): Promise<void> {
-    if (this.#startingTerm === term) return;
-    this.#startingTerm = term;
-    const { clock, random, log } = this.#options;
-    const hasCaughtUp = await this.#catchUpToLead(term);
-    // The components read all objects at once. With a million objects that were not decoded yet, that would block the
-    // event loop for long.
-    if (hasCaughtUp) await runInSlices(clock, this.store.readSteps(), () => !this.#leadsIn(term));
-    if (this.#startingTerm === term) this.#startingTerm = undefined;
-    if (this.#leader || !hasCaughtUp || !this.#leadsIn(term)) return;
-    const { store, raft } = this;
-    this.#leader = new Leader({
-      store,
-      raft,
-      propose: (changes) => this.#proposeAsLeader(changes),
-      selfNodeId: this.nodeId,
-      clock,
-      random,
-      log,
-      observeSchedulingDelay: this.#options.observeSchedulingDelay ?? (() => {}),
-      observeConvergence: this.#options.observeConvergence,
-      isBehind: this.#options.isBehind,
-      probeHost: this.#options.probeHost,
-      clockReader: this.#options.clockReader,
-      ...(this.#options.decide ? { decide: this.#options.decide } : {}),
-    });
-    this.#leader.start();
-    log.info({ term }, 'this manager leads the cluster');
-  }
-
-  #stopLeading(): void {
-    const leader = this.#leader;
-    if (!leader) return;
-    this.#leader = undefined;
-    leader.stop(this.#stopped ? undefined : this.leaderMember()?.address);
-    this.#options.log.info({}, 'this manager no longer leads the cluster');
+    this.#keySealer.update();
+    this.#leadership.onRaft(status);
   }
 
   async #proposeAsLeader(changes: readonly Change[]): Promise<number> {

@@ -47,7 +47,7 @@ const specs = {
 function specsFor(file: string): readonly string[] {
   const { core, raft, recovery, store } = specs;
   if (/^(store|model|event-loop)\//.test(file)) return store;
-  if (file === 'manager.js' || file.startsWith('backup/')) return recovery;
+  if (file === 'manager.js' || file === 'key-sealer.js' || file.startsWith('backup/')) return recovery;
   if (file === 'raft/recovery.js') return [...raft, ...recovery];
   return file.startsWith('raft/core/') ? [...core, ...raft] : [...raft, ...core];
 }

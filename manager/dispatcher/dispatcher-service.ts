@@ -3,8 +3,6 @@
  * certificate only. On a follower they return the leader's address. They have no state.
  */
 import * as grpc from '@grpc/grpc-js';
-import type { EndpointsReport } from '../../proto/generated/shoal/v1/EndpointsReport.ts';
-import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import type { SessionHeartbeat } from '../../proto/generated/shoal/v1/SessionHeartbeat.ts';
 import type { SessionHeartbeatResponse } from '../../proto/generated/shoal/v1/SessionHeartbeatResponse.ts';
 import { asId, type NetworkId, type NodeId } from '../../proto/objects/ids.ts';
@@ -17,7 +15,7 @@ import {
   successorHeader,
   unaryHandler,
 } from '../../proto/rpc/grpc-status.ts';
-import { closeWith, sinkOf } from '../../proto/rpc/grpc-stream.ts';
+import { closeWith, duplexHandler, sinkOf } from '../../proto/rpc/grpc-stream.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import type { Agent } from './connection.ts';
 import type { Dispatcher } from './dispatcher.ts';
@@ -120,17 +118,10 @@ export function registerEndpoints(
   requireCaller: RequireCaller = requireRole,
 ): void {
   server.addService('Endpoints', {
-    Watch: (call: grpc.ServerDuplexStream<EndpointsReport, EndpointsUpdate>) => {
-      try {
-        const { nodeId } = callingAgent(call, requireCaller);
-        const handle = requireDispatcher(leadership).watchEndpoints(nodeId, sinkOf(call));
-        call.on('data', (report) => handle.report(report));
-        call.on('end', () => call.end());
-        closeWith(call, handle);
-      } catch (error) {
-        failStream(call, error);
-      }
-    },
+    Watch: duplexHandler((call) => {
+      const { nodeId } = callingAgent(call, requireCaller);
+      return requireDispatcher(leadership).watchEndpoints(nodeId, sinkOf(call));
+    }),
   });
 }
 

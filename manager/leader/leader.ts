@@ -25,7 +25,6 @@ import { rebalancer } from '../scheduler/rebalance.ts';
 import { schedulerReconciler } from '../scheduler/scheduler.ts';
 import type { Store } from '../store/store.ts';
 import { UsageCollector } from '../usage/usage-collector.ts';
-import { usageNeedsLeader } from '../usage/usage-service.ts';
 import { ClockMonitor, type ClockReader } from './clock-monitor.ts';
 import { type LoopOptions, ReconcileLoop } from './reconcile-loop.ts';
 import { isSettledWorker, planRoles } from './role-manager.ts';
@@ -44,7 +43,7 @@ export interface LeaderOptions {
   readonly probeHost?: NodeRestartsOptions['probeHost'];
   /** When absent, the clocks of other managers are not compared. */
   readonly clockReader?: ClockReader | undefined;
-  readonly observeSchedulingDelay: (delayMs: number) => void;
+  readonly observeSchedulingDelay?: (delayMs: number) => void;
   readonly observeConvergence?: ((tookMs: number) => void) | undefined;
   /** Whether agents are waiting for this manager to accept their connections. */
   readonly isBehind?: (() => boolean) | undefined;
@@ -71,6 +70,14 @@ export function decisions(usage: UsageOf): Decisions {
   };
 }
 
+/** A component that runs for one term as leader. */
+interface LeaderComponent {
+  start?(): void;
+  onCommit?(commit: Commit): void;
+  /** `leaderAddress` names the new leader when it is known. */
+  stop(leaderAddress: string | undefined): void;
+}
+
 export class Leader {
   readonly dispatcher: Dispatcher;
   readonly restarts: NodeRestarts;
@@ -78,7 +85,7 @@ export class Leader {
   readonly execDispatcher: ExecDispatcher;
   readonly usage: UsageCollector;
   readonly maintenance: Maintenance;
-  readonly #clockMonitor: ClockMonitor | undefined;
+  readonly #components: LeaderComponent[] = [];
   readonly #options: LeaderOptions;
   readonly #loop: ReconcileLoop;
   readonly #stops: (() => void)[] = [];
@@ -92,14 +99,13 @@ export class Leader {
     const isHostUp = options.probeHost && hostCheck(options.probeHost, store, options.selfNodeId);
     this.dispatcher = new Dispatcher({ ...options, isHostUp });
     this.restarts = new NodeRestarts({ ...options, dispatcher: this.dispatcher });
-    this.logs = new LogBroker({ store, clock, random });
-    this.execDispatcher = new ExecDispatcher(store);
-    this.usage = new UsageCollector({ store, clock });
-    this.maintenance = new Maintenance(store, clock);
-    const { clockReader } = options;
-    this.#clockMonitor =
-      clockReader &&
-      new ClockMonitor({ ...options, clockReader, members: () => options.raft.status().members });
+    this.logs = this.#add(new LogBroker({ store, clock, random }));
+    this.execDispatcher = this.#add(new ExecDispatcher(store));
+    this.usage = this.#add(new UsageCollector({ store, clock }));
+    this.maintenance = this.#add(new Maintenance(store, clock));
+    const { clockReader, raft } = options;
+    if (clockReader)
+      this.#add(new ClockMonitor({ ...options, clockReader, members: () => raft.status().members }));
     this.#loop = new ReconcileLoop({
       store,
       propose,
@@ -112,12 +118,15 @@ export class Leader {
     });
   }
 
+  #add<Component extends LeaderComponent>(component: Component): Component {
+    this.#components.push(component);
+    return component;
+  }
+
   start(): void {
     this.dispatcher.start();
     this.restarts.start();
-    this.logs.start();
-    this.usage.start();
-    this.#clockMonitor?.start();
+    for (const component of this.#components) component.start?.();
     this.#loop.start();
     this.#stops.push(this.#options.store.onCommit((commit) => this.#observe(commit)));
     this.#stops.push(this.#options.raft.onChange(() => void this.#matchRoles()));
@@ -133,11 +142,7 @@ export class Leader {
     this.#loop.stop();
     this.restarts.stop();
     this.dispatcher.stop(leaderAddress);
-    this.logs.stop(leaderAddress);
-    this.execDispatcher.stop(leaderAddress);
-    this.usage.stop(usageNeedsLeader());
-    this.maintenance.stop();
-    this.#clockMonitor?.stop();
+    for (const component of this.#components) component.stop(leaderAddress);
   }
 
   #scheduleRoleStep(): void {
@@ -200,7 +205,7 @@ export class Leader {
   }
 
   #observe(commit: Commit): void {
-    this.maintenance.onCommit(commit);
+    for (const component of this.#components) component.onCommit?.(commit);
     if (commit.kind !== 'changed') return;
     for (const event of commit.events) {
       if (event.kind === 'node' && changesRole(event)) void this.#matchRoles();
@@ -208,7 +213,7 @@ export class Leader {
       const wasWaiting =
         event.previous !== undefined && compareTaskStates(event.previous.Status.State, 'assigned') < 0;
       if (wasWaiting && compareTaskStates(event.object.Status.State, 'assigned') >= 0) {
-        this.#options.observeSchedulingDelay(commit.now - Date.parse(event.object.CreatedAt));
+        this.#options.observeSchedulingDelay?.(commit.now - Date.parse(event.object.CreatedAt));
       }
     }
   }

@@ -1,11 +1,7 @@
-/** gRPC bindings of the maintenance of hosts, and the way in which followers reach it. They check roles and have no state. */
-import type * as grpc from '@grpc/grpc-js';
-import type { HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
-import type { HostResponse__Output as HostResponse } from '../../proto/generated/shoal/v1/HostResponse.ts';
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import type { RequireCaller, RpcChannel, RpcServer } from '../../proto/rpc/grpc.ts';
-import { failStream, unaryHandler } from '../../proto/rpc/grpc-status.ts';
-import { closeWith, sinkOf } from '../../proto/rpc/grpc-stream.ts';
+import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
+import { duplexHandler, sinkOf } from '../../proto/rpc/grpc-stream.ts';
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Maintenance } from './maintenance.ts';
 
@@ -33,17 +29,10 @@ export function registerMaintenance(
     return leader.maintenance;
   };
   server.addService('Maintenance', {
-    Watch: (call: grpc.ServerDuplexStream<HostResponse, HostRequest>) => {
-      try {
-        const { nodeId } = requireCaller(call, 'worker', 'manager');
-        const handle = maintenance().watch(asId<NodeId>(nodeId), sinkOf(call));
-        call.on('data', handle.respond);
-        call.on('end', handle.close);
-        closeWith(call, handle);
-      } catch (error) {
-        failStream(call, error);
-      }
-    },
+    Watch: duplexHandler((call) => {
+      const { nodeId } = requireCaller(call, 'worker', 'manager');
+      return maintenance().watch(asId<NodeId>(nodeId), sinkOf(call));
+    }),
     Needed: unaryHandler(async (request, call) => {
       requireCaller(call, 'worker', 'manager');
       // A leader that has been replaced would not know the newest services.

@@ -9,7 +9,7 @@ import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import { asId, type NodeId, type TaskId } from '../../proto/objects/ids.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import { cleanupPolicyOf } from '../../proto/options/cluster-settings.ts';
-import type { Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
+import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, within } from '../../proto/runtime/runtime.ts';
 import type { Commit } from '../model/store-event.ts';
@@ -54,13 +54,13 @@ export class Maintenance {
   }
 
   /** Opens a node's stream, which replaces an earlier one. */
-  watch(nodeId: NodeId, sink: Sink<HostRequest>): StreamHandle & { respond(response: HostResponse): void } {
+  watch(nodeId: NodeId, sink: Sink<HostRequest>): DuplexHandle<HostResponse> {
     this.#close(nodeId);
     const watcher: Watcher = { sink, pending: new Map() };
     this.#watchers.set(nodeId, watcher);
     this.#sendPolicy(sink);
     return {
-      respond: (response) => watcher.pending.get(response.id ?? 0)?.(response),
+      report: (response) => watcher.pending.get(response.id ?? 0)?.(response),
       close: () => {
         if (this.#watchers.get(nodeId) === watcher) this.#close(nodeId);
       },

@@ -8,7 +8,7 @@ import type { UsageReport } from '../../proto/generated/shoal/v1/UsageReport.ts'
 import type { UsageWishes } from '../../proto/generated/shoal/v1/UsageWishes.ts';
 import { asId, type NodeId, type ServiceId, type TaskId } from '../../proto/objects/ids.ts';
 import type { Service } from '../../proto/objects/objects.ts';
-import type { Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
+import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import { autoscaleOptions, type TaskUsage, type UsageOf } from '../model/services/autoscaling.ts';
@@ -20,10 +20,6 @@ import { UsageHistory } from './usage-history.ts';
 export interface UsageCollectorOptions {
   readonly store: View & { onCommit(listener: (commit: Commit) => void): () => void };
   readonly clock: Clock;
-}
-
-export interface UsageHandle extends StreamHandle {
-  report(report: UsageReport): void;
 }
 
 export class UsageCollector {
@@ -48,10 +44,10 @@ export class UsageCollector {
   }
 
   /** Ends every stream. */
-  stop(error: ShoalError): void {
+  stop(): void {
     this.#unsubscribe?.();
     this.#unsubscribe = undefined;
-    for (const sink of this.#sinks.values()) sink.end(error);
+    for (const sink of this.#sinks.values()) sink.end(usageNeedsLeader());
     this.#sinks.clear();
   }
 
@@ -66,7 +62,7 @@ export class UsageCollector {
   }
 
   /** Opens a node's report stream, which replaces an earlier one. */
-  watch(nodeId: NodeId, sink: Sink<UsageWishes>): UsageHandle {
+  watch(nodeId: NodeId, sink: Sink<UsageWishes>): DuplexHandle<UsageReport> {
     this.#sinks.get(nodeId)?.end(new ShoalError('conflict', 'the node opened a newer stream'));
     this.#sinks.set(nodeId, sink);
     void sink.send(this.#measurements).catch(() => undefined);
@@ -176,5 +172,13 @@ function numbersOf(values: Readonly<Record<string, unknown>>): Record<string, nu
       const number = numberOf(value);
       return number === undefined ? [] : [[key, number]];
     }),
+  );
+}
+
+/** The error of a follower. */
+export function usageNeedsLeader(): ShoalError {
+  return new ShoalError(
+    'not-leader',
+    'agents report resource usage to the leader, which this manager is not',
   );
 }

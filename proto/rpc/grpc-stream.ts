@@ -1,5 +1,6 @@
 /** Interfaces for server streams with backpressure. Code that uses them runs over gRPC and in a simulator. */
 import type { EventEmitter } from 'node:events';
+import type { handleBidiStreamingCall, ServerDuplexStream } from '@grpc/grpc-js';
 import type { ShoalError } from '../runtime/errors.ts';
 import { waitForDrain } from './backpressure.ts';
 import { failStream } from './grpc-status.ts';
@@ -23,6 +24,27 @@ export interface Sink<Message> {
 /** The transport calls `close` when the other side ended the stream. Closing twice is harmless. */
 export interface StreamHandle {
   close(): void;
+}
+
+/** A stream on which the client sends messages too. The transport calls `report` with each of them. */
+export interface DuplexHandle<Message> extends StreamHandle {
+  report(message: Message): void;
+}
+
+/** A handler for a stream in both directions. An error of `open` ends the stream with that error's status. */
+export function duplexHandler<Request, Response>(
+  open: (call: ServerDuplexStream<Request, Response>) => DuplexHandle<Request>,
+): handleBidiStreamingCall<Request, Response> {
+  return (call) => {
+    try {
+      const handle = open(call);
+      call.on('data', (message) => handle.report(message));
+      call.on('end', () => call.end());
+      closeWith(call, handle);
+    } catch (error) {
+      failStream(call, error);
+    }
+  };
 }
 
 /**

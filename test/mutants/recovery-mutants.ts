@@ -6,19 +6,19 @@ const manager = mutantsOf('');
 export const recoveries: readonly Mutant[] = [
   manager(
     'a data key that was in plain text stays in use',
-    'manager',
+    'key-sealer',
     'unlockKey !== undefined && wasOpen ? withNewDataKey(dataKeys, random) : dataKeys',
     'dataKeys',
   ),
   manager(
     'a changed unlock key is ignored',
-    'manager',
+    'key-sealer',
     'await (sealIdentity ? sealIdentity(unlockKey, sealDataKeys) : sealDataKeys());',
     '',
   ),
   manager(
     'the node’s key is sealed and the log’s is not',
-    'manager',
+    'key-sealer',
     'sealIdentity ? sealIdentity(unlockKey, sealDataKeys) : sealDataKeys()',
     'sealIdentity ? sealIdentity(unlockKey, async () => {}) : sealDataKeys()',
   ),

@@ -63,7 +63,7 @@ describe('maintenance on the leader', () => {
   it('reports nodes that don’t answer, and no blocked ports because of them', async () => {
     const { bed, nodes, maintenance } = await clusterOf(3);
     const answering = maintenance.watch(nodes[0]!.ID, {
-      send: async ({ id }) => void (id && answering.respond({ id })),
+      send: async ({ id }) => void (id && answering.report({ id })),
       end: () => {},
     });
     maintenance.watch(nodes[1]!.ID, new TestSink());

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { UsageCollector } from '../../../manager/usage/usage-collector.ts';
-import { usageNeedsLeader } from '../../../manager/usage/usage-service.ts';
 import type { UsageWishes } from '../../../proto/generated/shoal/v1/UsageWishes.ts';
 import { asId, type NodeId, type ServiceId, type TaskId } from '../../../proto/objects/ids.ts';
 import { makeTask, TestBed, TestSink } from '../dispatcher/cluster.ts';
@@ -27,7 +26,7 @@ describe('usage: the leader’s collector', () => {
     collector.start();
     sink = new TestSink();
   });
-  afterEach(() => collector.stop(usageNeedsLeader()));
+  afterEach(() => collector.stop());
 
   const put = (id: string, Name: string, Labels: Record<string, string>) =>
     bed.commit({ op: 'create', kind: 'service', object: makeService(id, makeSpec({ Name, Labels })) });
@@ -113,7 +112,7 @@ describe('usage: the leader’s collector', () => {
 
   it('closes its streams when the manager no longer leads', () => {
     collector.watch(asId<NodeId>('node1'), sink);
-    collector.stop(usageNeedsLeader());
+    collector.stop();
     assert.match(String(sink.ended?.error), /usage to the leader/);
   });
 });

@@ -25,13 +25,12 @@ import {
   messagesOf,
   withSnapshotData,
 } from '../../../manager/raft/transport/message-codec.ts';
-import type { UsageHandle } from '../../../manager/usage/usage-collector.ts';
-import { usageNeedsLeader } from '../../../manager/usage/usage-service.ts';
+import { usageNeedsLeader } from '../../../manager/usage/usage-collector.ts';
 import type { UsageReport } from '../../../proto/generated/shoal/v1/UsageReport.ts';
 import type { UsageWishes__Output as UsageWishes } from '../../../proto/generated/shoal/v1/UsageWishes.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { loadPackage } from '../../../proto/rpc/grpc.ts';
-import type { StreamHandle } from '../../../proto/rpc/grpc-stream.ts';
+import type { DuplexHandle, StreamHandle } from '../../../proto/rpc/grpc-stream.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { connectionRefused, type Endpoint, StreamPipe } from '../effects/network.ts';
 import { refuseClient, refuseServer } from './certificates.ts';
@@ -201,7 +200,7 @@ export function dispatcherOver(
     };
     const watchUsage = (handlers: StreamHandlers<UsageWishes>): UsageStream => {
       const pipe = new StreamPipe<UsageWishes>(network, self, to, handlers);
-      let handle: UsageHandle | undefined;
+      let handle: DuplexHandle<UsageReport> | undefined;
       const { cancel } = opened(pipe, (server) => {
         authorized(server);
         const board = server.manager.leading()?.usage;

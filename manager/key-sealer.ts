@@ -1,0 +1,108 @@
+import { messageOf } from '../proto/runtime/errors.ts';
+import type { Clock, Log, Random, Timer } from '../proto/runtime/runtime.ts';
+import type { Disk } from './raft/log/disk.ts';
+import { sealKeyFile, switchDataKey, withNewDataKey } from './raft/log/key-file.ts';
+import type { DataKeys } from './raft/log/sealer.ts';
+import type { RaftNode } from './raft/raft-node.ts';
+import type { Store } from './store/store.ts';
+
+const sealRetryMs = 5_000;
+
+export interface KeySealerOptions {
+  readonly disk: Disk;
+  readonly dataKeys: DataKeys;
+  /** The unlock key that seals the file of data keys at present; undefined when it is not sealed. */
+  readonly sealedUnder?: string | undefined;
+  /**
+   * Seals the node's own key on disk in the same way as the data keys, which `alongside` seals. When absent, only the
+   * data keys are sealed.
+   */
+  readonly sealIdentity?:
+    | ((unlockKey: string | undefined, alongside: () => Promise<void>) => Promise<void>)
+    | undefined;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+}
+
+export class KeySealer {
+  readonly #options: KeySealerOptions;
+  readonly #store: Store;
+  readonly #raft: RaftNode;
+  /** The key that seals the file of data keys; undefined while autolock is off. */
+  #unlockKey: string | undefined;
+  #sealing: Promise<void> | undefined;
+  #sealRetry: Timer | undefined;
+  #hasCaughtUp = false;
+  #catchingUp = false;
+  #stopped = false;
+
+  constructor(options: KeySealerOptions, store: Store, raft: RaftNode) {
+    this.#options = options;
+    this.#store = store;
+    this.#raft = raft;
+    this.#unlockKey = options.sealedUnder;
+  }
+
+  async stop(): Promise<void> {
+    this.#stopped = true;
+    this.#sealRetry?.cancel();
+    await this.#sealing;
+  }
+
+  /** Seals the file of data keys again when autolock was switched or its key was replaced. */
+  update(): void {
+    const cluster = this.#store.cluster();
+    const wanted = cluster?.Private.UnlockKey;
+    // A manager that has not received the cluster's state has no key, but there may be one.
+    if (!cluster || wanted === this.#unlockKey || this.#sealing || this.#stopped) return;
+    if (!this.#hasCaughtUp) {
+      void this.#catchUp();
+      return;
+    }
+    const { clock, log } = this.#options;
+    this.#sealing = this.#sealUnder(wanted).then(
+      () => {
+        this.#sealing = undefined;
+        this.update();
+      },
+      (error) => {
+        log.error(
+          { error: messageOf(error) },
+          'can’t seal this manager’s keys with the new unlock key; trying again in 5 s',
+        );
+        if (this.#stopped) return;
+        this.#sealRetry = clock.after(sealRetryMs, () => {
+          this.#sealing = undefined;
+          this.update();
+        });
+      },
+    );
+  }
+
+  /** After a restart the store is outdated for some time. Nothing must be unsealed because of that state. */
+  async #catchUp(): Promise<void> {
+    if (this.#catchingUp) return;
+    this.#catchingUp = true;
+    try {
+      await this.#raft.readBarrier();
+      this.#hasCaughtUp = true;
+    } catch {
+      return; // nobody leads; the next change of that tries again
+    } finally {
+      this.#catchingUp = false;
+    }
+    if (!this.#stopped) this.update();
+  }
+
+  /** A data key that was stored unsealed is not used any more: the log continues with a new one. */
+  async #sealUnder(unlockKey: string | undefined): Promise<void> {
+    const { disk, random, dataKeys, sealIdentity } = this.#options;
+    const wasOpen = this.#unlockKey === undefined;
+    const next = unlockKey !== undefined && wasOpen ? withNewDataKey(dataKeys, random) : dataKeys;
+    const sealDataKeys = () => sealKeyFile(disk, random, next, unlockKey);
+    await (sealIdentity ? sealIdentity(unlockKey, sealDataKeys) : sealDataKeys());
+    this.#unlockKey = unlockKey;
+    if (next !== dataKeys) switchDataKey(dataKeys, next);
+  }
+}

@@ -1,0 +1,88 @@
+import { messageOf } from '../../proto/runtime/errors.ts';
+import { delay } from '../../proto/runtime/runtime.ts';
+import { runInSlices } from '../event-loop/time-slicing.ts';
+import type { RaftStatus } from '../raft/raft-node.ts';
+import { Leader, type LeaderOptions } from './leader.ts';
+
+const leadRetryMs = 200;
+
+export class Leadership {
+  readonly #options: LeaderOptions;
+  #leader: Leader | undefined;
+  /** The term for which the leader's components are about to start. */
+  #startingTerm: number | undefined;
+  #stopped = false;
+
+  constructor(options: LeaderOptions) {
+    this.#options = options;
+  }
+
+  /** The leader's components; undefined while another manager leads. */
+  get leader(): Leader | undefined {
+    return this.#leader;
+  }
+
+  onRaft(status: RaftStatus): void {
+    if (status.role !== 'leader') this.#stopLeading();
+    else if (!this.#leader) void this.#startLeading(status.term);
+  }
+
+  stop(): void {
+    this.#stopped = true;
+    this.#stopLeading();
+  }
+
+  #leadsIn(term: number): boolean {
+    const status = this.#options.raft.status();
+    return !this.#stopped && status.role === 'leader' && status.term === term;
+  }
+
+  /**
+   * Waits until everything acknowledged before `term` is applied here. Returns whether this manager still leads in
+   * that term.
+   */
+  async #catchUpToLead(term: number): Promise<boolean> {
+    const { clock, log } = this.#options;
+    while (this.#leadsIn(term)) {
+      try {
+        await this.#options.raft.readBarrier();
+        return this.#leadsIn(term);
+      } catch (error) {
+        if (!this.#leadsIn(term)) return false;
+        // The log is long or the disk is slow. No other manager takes over, because the others follow this one.
+        const { appliedIndex, lastIndex } = this.#options.raft.status();
+        const fields = { term, appliedIndex, lastIndex, error: messageOf(error) };
+        log.warn(
+          fields,
+          'this manager leads, but has not applied its log yet; it schedules no tasks until then',
+        );
+        await delay(clock, leadRetryMs);
+      }
+    }
+    return false;
+  }
+
+  /** Starts the leader's components when everything acknowledged before is applied here. */
+  async #startLeading(term: number): Promise<void> {
+    if (this.#startingTerm === term) return;
+    this.#startingTerm = term;
+    const { store, clock, log } = this.#options;
+    const hasCaughtUp = await this.#catchUpToLead(term);
+    // The components read all objects at once. With a million objects that were not decoded yet, that would block the
+    // event loop for long.
+    if (hasCaughtUp) await runInSlices(clock, store.readSteps(), () => !this.#leadsIn(term));
+    if (this.#startingTerm === term) this.#startingTerm = undefined;
+    if (this.#leader || !hasCaughtUp || !this.#leadsIn(term)) return;
+    this.#leader = new Leader(this.#options);
+    this.#leader.start();
+    log.info({ term }, 'this manager leads the cluster');
+  }
+
+  #stopLeading(): void {
+    const leader = this.#leader;
+    if (!leader) return;
+    this.#leader = undefined;
+    leader.stop(this.#stopped ? undefined : this.#options.raft.status().leader?.address);
+    this.#options.log.info({}, 'this manager no longer leads the cluster');
+  }
+}

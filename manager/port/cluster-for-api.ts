@@ -1,0 +1,119 @@
+/**
+ * A manager's cluster as its API sees it. What only the leader knows is answered here on the leader, and otherwise
+ * requested from the leader over the cluster's port.
+ */
+
+import { sealBackup } from '../../proto/backup/backup-file.ts';
+import { newId } from '../../proto/objects/ids.ts';
+import { managerChannel } from '../../proto/rpc/manager-channel.ts';
+import { ShoalError } from '../../proto/runtime/errors.ts';
+import { packageVersion } from '../../proto/runtime/version.ts';
+import type { ManagedCluster } from '../api/api-host.ts';
+import { notLeader } from '../logs/broker.ts';
+import { subscribeThrough } from '../logs/log-service.ts';
+import { type OpenLogs, readLogs } from '../logs/reader.ts';
+import { maintenanceThroughLeader } from '../maintenance/maintenance-service.ts';
+import type { Manager } from '../manager.ts';
+import { preview } from '../preview.ts';
+import { changesOfMoves, movesOf } from '../scheduler/rebalance.ts';
+import { removeManager } from './membership.ts';
+import { callManager, type PortContext } from './port-context.ts';
+
+export function clusterForApi(context: PortContext): ManagedCluster {
+  const { manager, clock, random } = context;
+  return {
+    store: manager.store,
+    nodeId: manager.nodeId,
+    propose: (changes, audit) => manager.propose(changes, audit),
+    preview: (changes) => preview(manager.store, changes, clock.now(), () => newId(random)),
+    readBarrier: () => manager.readBarrier(),
+    rebalance: (service) => {
+      const moves = movesOf(manager.store, service, clock.now());
+      return { moves, changes: changesOfMoves(moves) };
+    },
+    isLeader: () => manager.isLeader(),
+    managerAddresses: () => manager.managerAddresses(),
+    removeManager: (nodeId, force) => removeManager(context, nodeId, force),
+    backup: (key) => backup(context, key),
+    commands: context.commands,
+    ...leaderQueries(context),
+    maintenance: maintenanceThroughLeader(manager, (address, call) => callManager(context, address, call)),
+    logs: (request, signal) => readLogs(logsOfLeader(context), request, signal, clock),
+  };
+}
+
+/** See ManagedCluster.backup. */
+async function backup(context: PortContext, key: string | undefined): Promise<AsyncIterable<Uint8Array>> {
+  const { manager, clock, random, clusterId } = context;
+  const { facts, state } = await manager.stateForBackup();
+  const unlockKey = manager.store.cluster()?.Private.UnlockKey;
+  const sealKey = key ?? unlockKey;
+  if (sealKey === undefined) {
+    throw new ShoalError(
+      'invalid-argument',
+      'a backup holds the cluster’s secrets and is sealed under a key: give one, for this cluster has no unlock key (autolock is off)',
+    );
+  }
+  const head = {
+    format: 1 as const,
+    clusterId,
+    createdAt: new Date(clock.now()).toISOString(),
+    version: packageVersion(),
+    sealedUnder: key === undefined ? ('unlock-key' as const) : ('backup-key' as const),
+  };
+  return sealBackup({ head, facts, state }, sealKey, random);
+}
+
+function leaderAddress(manager: Manager, subject: string): string {
+  const leader = manager.leaderMember();
+  if (leader !== undefined) return leader.address;
+  throw new ShoalError(
+    'no-quorum',
+    `no manager leads the cluster right now, and only the leader has ${subject}; try again`,
+  );
+}
+
+function leaderQueries(context: PortContext): Pick<ManagedCluster, 'dataPlanes' | 'usage'> {
+  const { manager } = context;
+  return {
+    dataPlanes: {
+      programmed: async (networkId) =>
+        manager.dispatcher()?.endpoints.programmed(networkId) ??
+        callManager(context, leaderAddress(manager, 'the state of data planes'), (channel, deadline) =>
+          channel.call('DataPlanes', 'Programmed', { network_id: networkId }, { deadline }),
+        ),
+      ask: async (nodeId, question) =>
+        manager.dispatcher()?.endpoints.query(nodeId, question) ??
+        callManager(context, leaderAddress(manager, 'the state of data planes'), (channel, deadline) =>
+          channel.call('DataPlanes', 'Ask', { node_id: nodeId, question }, { deadline }),
+        ),
+    },
+    usage: async (ids) =>
+      manager.leading()?.usage.history(ids) ??
+      callManager(context, leaderAddress(manager, 'the usage of tasks'), (channel, deadline) =>
+        channel.call('Usage', 'History', { ids }, { deadline }),
+      ),
+  };
+}
+
+function logsOfLeader({ manager, identity }: PortContext): OpenLogs {
+  return (request, sink) => {
+    const broker = manager.leading()?.logs;
+    if (broker) return broker.subscribe(request, sink);
+    const address = leaderAddress(manager, 'the logs of tasks');
+    const channel = managerChannel(address, identity());
+    const handle = subscribeThrough(channel, request, sink);
+    // A leader that lost power closes no connection. This ends the stream as soon as another leader is elected.
+    const stopWatching = manager.raft.onChange(() => {
+      const now = manager.leaderMember();
+      if (now && now.address !== address) sink.end(notLeader(now.address));
+    });
+    return {
+      close: () => {
+        stopWatching();
+        handle.close();
+        channel.close();
+      },
+    };
+  };
+}

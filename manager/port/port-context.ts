@@ -1,0 +1,29 @@
+/** What the services of the cluster's port and the API get from a running manager. */
+import type { ClusterId } from '../../proto/objects/ids.ts';
+import type { NodeIdentity, RpcChannel } from '../../proto/rpc/grpc.ts';
+import { withManagerChannel } from '../../proto/rpc/manager-channel.ts';
+import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
+import type { ExecSessions } from '../exec/exec-sessions.ts';
+import type { Manager } from '../manager.ts';
+
+export const callTimeoutMs = 10_000;
+
+export interface PortContext {
+  readonly manager: Manager;
+  readonly clusterId: ClusterId;
+  readonly commands: ExecSessions;
+  /** The present certificate and trusted roots. */
+  readonly identity: () => NodeIdentity;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+}
+
+/** Calls the manager at `address`, with a time limit. */
+export function callManager<T>(
+  { identity, clock }: Pick<PortContext, 'identity' | 'clock'>,
+  address: string,
+  call: (channel: RpcChannel, deadline: number) => Promise<T>,
+): Promise<T> {
+  return withManagerChannel(address, identity(), (channel) => call(channel, clock.now() + callTimeoutMs));
+}
