@@ -7,11 +7,11 @@ import type { PublishLogsMessage } from '../proto/generated/docker/swarmkit/v1/P
 import type { CleanupItems } from '../proto/generated/shoal/v1/CleanupItems.ts';
 import type { EndpointsReport } from '../proto/generated/shoal/v1/EndpointsReport.ts';
 import type { EndpointsUpdate } from '../proto/generated/shoal/v1/EndpointsUpdate.ts';
-import type { ExecSummons__Output as ExecSummons } from '../proto/generated/shoal/v1/ExecSummons.ts';
+import type { ExecRequest__Output as ExecRequest } from '../proto/generated/shoal/v1/ExecRequest.ts';
 import type { HostRequest__Output as HostRequest } from '../proto/generated/shoal/v1/HostRequest.ts';
 import type { HostResponse } from '../proto/generated/shoal/v1/HostResponse.ts';
 import type { UsageReport } from '../proto/generated/shoal/v1/UsageReport.ts';
-import type { UsageWishes__Output as UsageWishes } from '../proto/generated/shoal/v1/UsageWishes.ts';
+import type { UsageSubscription__Output as UsageSubscription } from '../proto/generated/shoal/v1/UsageSubscription.ts';
 import { createChannel, type NodeIdentity, type RpcChannel } from '../proto/rpc/grpc.ts';
 import {
   fromGrpcError,
@@ -98,11 +98,11 @@ export interface DispatcherClient {
   /** Absent where there is no data plane. */
   watchEndpoints?(handlers: StreamHandlers<EndpointsUpdate>): EndpointsStream;
   /** Receives what to measure; absent where usage is not supported. */
-  watchUsage?(handlers: StreamHandlers<UsageWishes>): UsageStream;
+  watchUsage?(handlers: StreamHandlers<UsageSubscription>): UsageStream;
   /** Receives the cleanup policy and checks of the host; absent where there is no host. */
   watchMaintenance?(handlers: StreamHandlers<HostRequest>): MaintenanceStream;
   /** Receives exec dispatches; absent where commands are not supported. */
-  listenExecs?(handlers: StreamHandlers<ExecSummons>): Stream;
+  listenExecs?(handlers: StreamHandlers<ExecRequest>): Stream;
   /**
    * Announces that this daemon is about to stop, and its host with it when `hostStops`. Resolves with how
    * long the managers leave the node's tasks assigned, in ms. Rejects with 'not-supported' when the manager
@@ -236,7 +236,7 @@ class GrpcDispatcherClient implements DispatcherClient {
     return { ...stream, report: (report) => void call.write(report) };
   }
 
-  watchUsage(handlers: StreamHandlers<UsageWishes>): UsageStream {
+  watchUsage(handlers: StreamHandlers<UsageSubscription>): UsageStream {
     const call = this.#channel.client('Usage').Watch();
     const stream = follow(call, handlers);
     return { ...stream, report: (report) => void call.write(report) };
@@ -252,7 +252,7 @@ class GrpcDispatcherClient implements DispatcherClient {
     };
   }
 
-  listenExecs(handlers: StreamHandlers<ExecSummons>): Stream {
+  listenExecs(handlers: StreamHandlers<ExecRequest>): Stream {
     return follow(this.#channel.client('Exec').Listen({}), handlers);
   }
 

@@ -4,7 +4,7 @@
  * metrics. Out: samples at the requested interval. It keeps only the previous values, to compute rates.
  */
 import type { UsageSample } from '../../proto/generated/shoal/v1/UsageSample.ts';
-import type { UsageWishes__Output as UsageWishes } from '../../proto/generated/shoal/v1/UsageWishes.ts';
+import type { UsageSubscription__Output as UsageSubscription } from '../../proto/generated/shoal/v1/UsageSubscription.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
 import { parseSelector } from '../../proto/syntax/metric-selector.ts';
@@ -34,7 +34,7 @@ interface CounterValue {
   readonly value: number;
 }
 
-type Metric = NonNullable<NonNullable<UsageWishes['wishes']>[number]['metrics']>[number];
+type Metric = NonNullable<NonNullable<UsageSubscription['services']>[number]['metrics']>[number];
 
 interface Measured {
   readonly taskId: string;
@@ -65,7 +65,7 @@ export class UsageMeter {
   connect(client: DispatcherClient): void {
     this.disconnect();
     this.#stream = client.watchUsage?.({
-      onMessage: (wishes) => this.#onRequest(wishes),
+      onMessage: (services) => this.#onRequest(services),
       onEnd: (error) => {
         this.disconnect();
         // Managers of older versions don't support it.
@@ -88,10 +88,10 @@ export class UsageMeter {
     this.#metricsByService.clear();
   }
 
-  #onRequest({ period_ms: periodMs, wishes, totals_period_ms }: UsageWishes): void {
+  #onRequest({ period_ms: periodMs, services, totals_period_ms }: UsageSubscription): void {
     this.#totals.setPeriod(totals_period_ms ?? 0);
     this.#metricsByService = new Map(
-      (wishes ?? []).map((wish) => [wish.service_id ?? '', wish.metrics ?? []]),
+      (services ?? []).map((service) => [service.service_id ?? '', service.metrics ?? []]),
     );
     this.#periodMs = Math.max(shortestPeriodMs, periodMs ?? 0);
     // A sample right after the last one would have the rate of a few milliseconds.

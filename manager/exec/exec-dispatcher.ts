@@ -3,7 +3,7 @@
  * streams, requests of managers. Out: a dispatch to the agent, or the reason why that is impossible. The command
  * itself does not pass through the leader.
  */
-import type { ExecSummons } from '../../proto/generated/shoal/v1/ExecSummons.ts';
+import type { ExecRequest } from '../../proto/generated/shoal/v1/ExecRequest.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { engineIdLabel } from '../../proto/objects/node-labels.ts';
 import type { Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
@@ -19,7 +19,7 @@ export interface ExecDispatch {
 
 export class ExecDispatcher {
   readonly #store: View;
-  readonly #listeners = new Map<NodeId, Sink<ExecSummons>>();
+  readonly #listeners = new Map<NodeId, Sink<ExecRequest>>();
 
   constructor(store: View) {
     this.#store = store;
@@ -32,7 +32,7 @@ export class ExecDispatcher {
   }
 
   /** Opens a node's listening stream, which replaces an earlier one. */
-  listen(nodeId: NodeId, sink: Sink<ExecSummons>): StreamHandle {
+  listen(nodeId: NodeId, sink: Sink<ExecRequest>): StreamHandle {
     this.#listeners.get(nodeId)?.end(new ShoalError('conflict', 'the node opened a newer stream'));
     this.#listeners.set(nodeId, sink);
     return {

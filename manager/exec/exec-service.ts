@@ -6,15 +6,10 @@ import * as grpc from '@grpc/grpc-js';
 import type { ExecOrder } from '../../proto/generated/shoal/v1/ExecOrder.ts';
 import type { ExecReport__Output as ExecReport } from '../../proto/generated/shoal/v1/ExecReport.ts';
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
-import {
-  createChannel,
-  type NodeIdentity,
-  type RequireCaller,
-  type RpcServer,
-  requireRole,
-} from '../../proto/rpc/grpc.ts';
+import { type NodeIdentity, type RequireCaller, type RpcServer, requireRole } from '../../proto/rpc/grpc.ts';
 import { failStream, streamHandler, unaryHandler } from '../../proto/rpc/grpc-status.ts';
 import { closeWith, sinkOf } from '../../proto/rpc/grpc-stream.ts';
+import { withManagerChannel } from '../../proto/rpc/manager-channel.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 import { type ExecDispatch, type ExecDispatcher, notLeader } from './exec-dispatcher.ts';
@@ -88,29 +83,14 @@ export async function dispatchThroughLeader(
       if (dispatcher) return dispatcher.dispatch(dispatch);
       const leader = leadership.leader();
       if (!leader) throw notLeader(undefined);
-      return await dispatchAt(leader.address, identity(), clock, dispatch);
+      const request = { exec_id: dispatch.execId, node_id: dispatch.nodeId, address: dispatch.address };
+      await withManagerChannel(leader.address, identity(), (channel) =>
+        channel.call('Exec', 'Summon', request, { deadline: clock.now() + callTimeoutMs }),
+      );
+      return;
     } catch (error) {
       if (!isShoalError(error) || !error.retriable || clock.monotonicMs() > end) throw error;
     }
     await delay(clock, retryEveryMs);
-  }
-}
-
-async function dispatchAt(
-  address: string,
-  identity: NodeIdentity,
-  clock: Clock,
-  { execId, nodeId, address: ownAddress }: ExecDispatch,
-): Promise<void> {
-  const channel = createChannel(address, {
-    identity,
-    roots: identity.rootsPem,
-    serverName: 'swarm-manager',
-  });
-  try {
-    const request = { exec_id: execId, node_id: nodeId, address: ownAddress };
-    await channel.call('Exec', 'Summon', request, { deadline: clock.now() + callTimeoutMs });
-  } finally {
-    channel.close();
   }
 }

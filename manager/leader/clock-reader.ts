@@ -3,8 +3,9 @@
  * for one side, no request is possible; the difference is then estimated from the dates of the presented certificate.
  */
 import { connect } from 'node:tls';
-import { createChannel, type NodeIdentity, type RpcChannel } from '../../proto/rpc/grpc.ts';
+import type { NodeIdentity, RpcChannel } from '../../proto/rpc/grpc.ts';
 import { agentKeepalive } from '../../proto/rpc/keepalive.ts';
+import { managerChannel } from '../../proto/rpc/manager-channel.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import { backdateMs } from '../ca/root.ts';
@@ -30,13 +31,8 @@ export function clockReader(identity: () => NodeIdentity, clock: Clock): ClockRe
     const kept = open.get(address);
     if (kept?.identity === own) return kept.channel;
     close(address);
-    const channel = createChannel(address, {
-      identity: own,
-      roots: own.rootsPem,
-      serverName: 'swarm-manager',
-      // Rare pings are enough: a reading that fails closes the connection.
-      keepalive: agentKeepalive,
-    });
+    // Rare pings are enough: a reading that fails closes the connection.
+    const channel = managerChannel(address, own, agentKeepalive);
     open.set(address, { channel, identity: own });
     return channel;
   };

@@ -1,6 +1,6 @@
 /** Decides what agents have to measure, and how often. Pure. */
 import type { UsageMetric } from '../../proto/generated/shoal/v1/UsageMetric.ts';
-import type { UsageWishes } from '../../proto/generated/shoal/v1/UsageWishes.ts';
+import type { UsageSubscription } from '../../proto/generated/shoal/v1/UsageSubscription.ts';
 import type { ServiceId } from '../../proto/objects/ids.ts';
 import type { Service } from '../../proto/objects/objects.ts';
 import {
@@ -12,7 +12,7 @@ import {
 import type { View } from '../model/view.ts';
 
 /** The measurements for the autoscaled services `scaled`, without duplicates. */
-export function measurementsOf(view: View, scaled: Iterable<ServiceId>): UsageWishes {
+export function measurementsOf(view: View, scaled: Iterable<ServiceId>): UsageSubscription {
   const measurements = new Map<ServiceId, Map<string, UsageMetric>>();
   // Sorted, so that the same services give the same message.
   for (const id of [...scaled].sort()) {
@@ -29,7 +29,7 @@ export function measurementsOf(view: View, scaled: Iterable<ServiceId>): UsageWi
   }
   return {
     period_ms: measureEveryMs,
-    wishes: [...measurements].map(([service_id, metrics]) => ({
+    services: [...measurements].map(([service_id, metrics]) => ({
       service_id,
       metrics: [...metrics.values()],
     })),

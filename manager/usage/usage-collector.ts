@@ -5,7 +5,7 @@
  */
 import type { UsageHistoryResponse } from '../../proto/generated/shoal/v1/UsageHistoryResponse.ts';
 import type { UsageReport } from '../../proto/generated/shoal/v1/UsageReport.ts';
-import type { UsageWishes } from '../../proto/generated/shoal/v1/UsageWishes.ts';
+import type { UsageSubscription } from '../../proto/generated/shoal/v1/UsageSubscription.ts';
 import { asId, type NodeId, type ServiceId, type TaskId } from '../../proto/objects/ids.ts';
 import type { Service } from '../../proto/objects/objects.ts';
 import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
@@ -24,11 +24,11 @@ export interface UsageCollectorOptions {
 
 export class UsageCollector {
   readonly #options: UsageCollectorOptions;
-  readonly #sinks = new Map<NodeId, Sink<UsageWishes>>();
+  readonly #sinks = new Map<NodeId, Sink<UsageSubscription>>();
   readonly #samples = new Map<TaskId, TaskUsage>();
   /** Autoscaled services, with the names (without the stack's) of the services by whose metrics they are scaled. */
   readonly #scaled = new Map<ServiceId, string | undefined>();
-  #measurements: UsageWishes = {};
+  #measurements: UsageSubscription = {};
   readonly #history = new UsageHistory();
   #historyReadAtMs = Number.NEGATIVE_INFINITY;
   #sentText = '';
@@ -62,7 +62,7 @@ export class UsageCollector {
   }
 
   /** Opens a node's report stream, which replaces an earlier one. */
-  watch(nodeId: NodeId, sink: Sink<UsageWishes>): DuplexHandle<UsageReport> {
+  watch(nodeId: NodeId, sink: Sink<UsageSubscription>): DuplexHandle<UsageReport> {
     this.#sinks.get(nodeId)?.end(new ShoalError('conflict', 'the node opened a newer stream'));
     this.#sinks.set(nodeId, sink);
     void sink.send(this.#measurements).catch(() => undefined);

@@ -6,7 +6,7 @@
  * verified certificate states), never reads keys from disk and never logs.
  */
 import { createHash } from 'node:crypto';
-import { existsSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import type { Http2SecureServer, ServerHttp2Session } from 'node:http2';
 import { dirname, join } from 'node:path';
 import type { DetailedPeerCertificate, PeerCertificate, TLSSocket } from 'node:tls';
@@ -75,23 +75,18 @@ let loaded: Services | undefined;
 export function loadPackage(): Services {
   if (loaded !== undefined) return loaded;
   const folder = join(packageRoot(), 'proto');
-  const definition = loadSync(
-    ['swarmkit.proto', 'shoal.proto', 'data-plane.proto', 'exec.proto', 'node.proto', 'usage.proto'],
-    {
-      includeDirs: [folder],
-      keepCase: true,
-      longs: String,
-      enums: String,
-      oneofs: true,
-      defaults: false,
-    },
-  );
-  const root = grpc.loadPackageDefinition(definition) as unknown as SwarmkitPackage &
-    ShoalPackage &
-    DataPlanePackage &
-    ExecPackage &
-    NodePackage &
-    UsagePackage;
+  const files = readdirSync(folder).filter((name) => name.endsWith('.proto'));
+  const definition = loadSync(files, {
+    includeDirs: [folder],
+    keepCase: true,
+    longs: String,
+    enums: String,
+    oneofs: true,
+    defaults: false,
+  });
+  const root = grpc.loadPackageDefinition(definition) as unknown as SwarmkitPackage & {
+    shoal: { v1: Shoal };
+  };
   loaded = { ...root.docker.swarmkit.v1, ...root.shoal.v1 };
   return loaded;
 }
@@ -147,19 +142,19 @@ export interface RpcServer {
   close(): Promise<void>;
 }
 
-type MethodsOf<Name extends ServiceName> = {
+export type MethodsOf<Name extends ServiceName> = {
   [M in keyof Services[Name]['service'] as string extends M
     ? never
     : number extends M
       ? never
       : M]: Services[Name]['service'][M];
 };
-type RequestOf<Definition> = Definition extends {
+export type RequestOf<Definition> = Definition extends {
   requestSerialize: (value: infer Request) => Buffer;
 }
   ? Request
   : never;
-type AnswerOf<Definition> = Definition extends {
+export type AnswerOf<Definition> = Definition extends {
   responseDeserialize: (bytes: Buffer) => infer Answer;
 }
   ? Answer

@@ -17,7 +17,7 @@ export interface AuditOptions {
   readonly output?: ((record: AuditRecord) => void) | undefined;
 }
 
-const mostWaiting = 200;
+const maxQueued = 200;
 const longestText = 500;
 /** One stored record, such as that of an import, must not take the room of all others. */
 const longestChanges = 32_000;
@@ -62,7 +62,7 @@ export class AuditTrail {
   add(origin: Origin, outcome: Outcome): void {
     const record = this.#recordOf(origin, outcome);
     this.#options.output?.(record);
-    if (this.#waiting.length < mostWaiting) this.#waiting.push(storedForm(record));
+    if (this.#waiting.length < maxQueued) this.#waiting.push(storedForm(record));
     else this.#dropped += 1;
     if (!this.#isStoring) void this.#store();
   }

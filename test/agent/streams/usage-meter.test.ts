@@ -7,7 +7,7 @@ import { httpScrape } from '../../../agent/streams/metrics-scraper.ts';
 import { readMetric } from '../../../agent/streams/prometheus-text.ts';
 import { UsageMeter } from '../../../agent/streams/usage-meter.ts';
 import type { UsageSample } from '../../../proto/generated/shoal/v1/UsageSample.ts';
-import type { UsageWishes__Output as UsageWishes } from '../../../proto/generated/shoal/v1/UsageWishes.ts';
+import type { UsageSubscription__Output as UsageSubscription } from '../../../proto/generated/shoal/v1/UsageSubscription.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { parseSelector } from '../../../proto/syntax/metric-selector.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
@@ -67,13 +67,13 @@ describe('metrics of tasks', () => {
 describe('the usage of tasks', () => {
   const clock = new VirtualClock();
   const meter = new SimulatedStats();
-  let handlers: StreamHandlers<UsageWishes> | undefined;
+  let handlers: StreamHandlers<UsageSubscription> | undefined;
   let samples: UsageSample[];
   let served: string;
   let usage: UsageMeter;
 
   const client = {
-    watchUsage: (given: StreamHandlers<UsageWishes>) => {
+    watchUsage: (given: StreamHandlers<UsageSubscription>) => {
       handlers = given;
       return {
         cancel: () => {
@@ -111,7 +111,7 @@ describe('the usage of tasks', () => {
 
   it('is reported for the selected services, with CPU usage from the second sample on', async () => {
     meter.used.set('c1', { cpuNanos: 1e9, memoryBytes: 1000 });
-    handlers!.onMessage({ period_ms: 5_000, wishes: [{ service_id: 'web' }] });
+    handlers!.onMessage({ period_ms: 5_000, services: [{ service_id: 'web' }] });
     await clock.run(1);
     assert.deepEqual(samples, [{ task_id: 'a', memory_bytes: '1000' }]);
     meter.used.set('c1', { cpuNanos: 6e9, memoryBytes: 2000 });
@@ -119,7 +119,7 @@ describe('the usage of tasks', () => {
     // The container was restarted: its CPU time starts at 0.
     meter.used.set('c1', { cpuNanos: 1e9, memoryBytes: 2000 });
     assert.equal((await round()).nano_cpus, undefined);
-    handlers!.onMessage({ period_ms: 5_000, wishes: [] });
+    handlers!.onMessage({ period_ms: 5_000, services: [] });
     samples.length = 0;
     await clock.run(20_000);
     assert.deepEqual(samples, []);
@@ -127,7 +127,7 @@ describe('the usage of tasks', () => {
 
   it('is not measured early for another request: the rate of a short interval says nothing', async () => {
     for (const totals_period_ms of [60_000, 5_000]) {
-      handlers!.onMessage({ period_ms: 5_000, wishes: [{ service_id: 'web' }], totals_period_ms });
+      handlers!.onMessage({ period_ms: 5_000, services: [{ service_id: 'web' }], totals_period_ms });
       await clock.run(40);
     }
     assert.equal(samples.length, 1);
@@ -137,7 +137,7 @@ describe('the usage of tasks', () => {
     const metric = (name: string) => ({ key: name, name, port: 80, path: '/m' });
     handlers!.onMessage({
       period_ms: 5_000,
-      wishes: [{ service_id: 'web', metrics: [metric('jobs'), metric('served_total'), metric('none')] }],
+      services: [{ service_id: 'web', metrics: [metric('jobs'), metric('served_total'), metric('none')] }],
     });
     await clock.run(1);
     assert.deepEqual(samples[0]!.metrics, { jobs: 17.5 });
@@ -147,14 +147,14 @@ describe('the usage of tasks', () => {
   });
 
   it('is reported to the next leader, too', async () => {
-    handlers!.onMessage({ period_ms: 5_000, wishes: [{ service_id: 'web' }] });
+    handlers!.onMessage({ period_ms: 5_000, services: [{ service_id: 'web' }] });
     await clock.run(1);
     usage.connect(client);
     await clock.run(20_000);
     samples.length = 0;
     await clock.run(20_000);
     assert.deepEqual(samples, []);
-    handlers!.onMessage({ period_ms: 5_000, wishes: [{ service_id: 'web' }] });
+    handlers!.onMessage({ period_ms: 5_000, services: [{ service_id: 'web' }] });
     await clock.run(1);
     assert.equal(samples.length, 1);
   });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { UsageCollector } from '../../../manager/usage/usage-collector.ts';
-import type { UsageWishes } from '../../../proto/generated/shoal/v1/UsageWishes.ts';
+import type { UsageSubscription } from '../../../proto/generated/shoal/v1/UsageSubscription.ts';
 import { asId, type NodeId, type ServiceId, type TaskId } from '../../../proto/objects/ids.ts';
 import { makeTask, TestBed, TestSink } from '../dispatcher/cluster.ts';
 import { makeService, makeSpec } from '../orchestrator/world/objects.ts';
@@ -18,7 +18,7 @@ const metric = { key: ':80/metrics jobs', name: 'jobs', port: 80, path: '/metric
 describe('usage: the leader’s collector', () => {
   let bed: TestBed;
   let collector: UsageCollector;
-  let sink: TestSink<UsageWishes>;
+  let sink: TestSink<UsageSubscription>;
 
   beforeEach(() => {
     bed = new TestBed();
@@ -34,25 +34,25 @@ describe('usage: the leader’s collector', () => {
   it('tells agents what to measure, and again when that changes', () => {
     put('s1', 'plain', {});
     collector.watch(asId<NodeId>('node1'), sink);
-    assert.deepEqual(sink.messages.at(-1)?.wishes, []);
+    assert.deepEqual(sink.messages.at(-1)?.services, []);
     put('s2', 'web', scaled);
-    assert.deepEqual(sink.messages.at(-1)?.wishes, [{ service_id: 's2', metrics: [] }]);
+    assert.deepEqual(sink.messages.at(-1)?.services, [{ service_id: 's2', metrics: [] }]);
     put('s3', 'work', byQueue);
     assert.equal(sink.messages.length, 2);
     put('s4', 'queue', {});
-    assert.deepEqual(sink.messages.at(-1)?.wishes, [
+    assert.deepEqual(sink.messages.at(-1)?.services, [
       { service_id: 's2', metrics: [] },
       { service_id: 's4', metrics: [metric] },
     ]);
     bed.commit({ op: 'remove', kind: 'service', id: asId<ServiceId>('s4') });
     bed.commit({ op: 'remove', kind: 'service', id: asId<ServiceId>('s2') });
-    assert.deepEqual(sink.messages.at(-1)?.wishes, []);
+    assert.deepEqual(sink.messages.at(-1)?.services, []);
     const count = sink.messages.length;
     put('s5', 'other', {});
     assert.equal(sink.messages.length, count);
-    const late = new TestSink<UsageWishes>();
+    const late = new TestSink<UsageSubscription>();
     collector.watch(asId<NodeId>('node2'), late);
-    assert.deepEqual(late.messages.at(-1)?.wishes, []);
+    assert.deepEqual(late.messages.at(-1)?.services, []);
   });
 
   it('sends nothing when one of several autoscaled services is updated', () => {

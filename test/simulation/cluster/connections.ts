@@ -27,7 +27,7 @@ import {
 } from '../../../manager/raft/transport/message-codec.ts';
 import { usageNeedsLeader } from '../../../manager/usage/usage-collector.ts';
 import type { UsageReport } from '../../../proto/generated/shoal/v1/UsageReport.ts';
-import type { UsageWishes__Output as UsageWishes } from '../../../proto/generated/shoal/v1/UsageWishes.ts';
+import type { UsageSubscription__Output as UsageSubscription } from '../../../proto/generated/shoal/v1/UsageSubscription.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { loadPackage } from '../../../proto/rpc/grpc.ts';
 import type { DuplexHandle, StreamHandle } from '../../../proto/rpc/grpc-stream.ts';
@@ -198,8 +198,8 @@ export function dispatcherOver(
       } as StreamPipe<Message>;
       return opened(pipe, (server) => open(authorized(server), encoded));
     };
-    const watchUsage = (handlers: StreamHandlers<UsageWishes>): UsageStream => {
-      const pipe = new StreamPipe<UsageWishes>(network, self, to, handlers);
+    const watchUsage = (handlers: StreamHandlers<UsageSubscription>): UsageStream => {
+      const pipe = new StreamPipe<UsageSubscription>(network, self, to, handlers);
       let handle: DuplexHandle<UsageReport> | undefined;
       const { cancel } = opened(pipe, (server) => {
         authorized(server);
