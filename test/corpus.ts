@@ -1,15 +1,36 @@
 /**
- * Finds the collection of Docker's own files, which is beside the repository. Tests that need it are skipped without
- * it.
+ * The only place that finds the corpus: test data from Docker and etcd that is not part of this repository.
+ * docs/testing.md describes its contents.
  */
 import { existsSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join, resolve } from 'node:path';
 
-/** The collection's directory, which may not exist. */
-export function findCorpus(): string {
-  if (process.env.SHOAL_CORPUS) return process.env.SHOAL_CORPUS;
-  let folder = dirname(fileURLToPath(import.meta.url));
-  while (!existsSync(join(folder, 'package.json')) && folder !== '/') folder = dirname(folder);
-  return join(folder, '..', 'shared', 'corpus');
+// This file runs from dist/test.
+const defaultCorpus = resolve(import.meta.dirname, '../../../shared/corpus');
+
+/** A directory that SHOAL_CORPUS names counts as present, so that a typing error fails the tests instead of skipping them. */
+export const corpus = process.env.SHOAL_CORPUS
+  ? resolve(process.env.SHOAL_CORPUS)
+  : existsSync(defaultCorpus)
+    ? defaultCorpus
+    : undefined;
+
+export const whyNoCorpus = `SHOAL_CORPUS is not set, and ${defaultCorpus} does not exist`;
+
+const placeholders = new WeakSet<Mocha.Test>();
+
+/**
+ * Like `describe`, for tests that need a folder of the corpus; `define` gets the folder's path. Many such tests are
+ * generated from the data, so without the corpus one skipped placeholder stands for the whole group.
+ */
+export function describeWithCorpus(title: string, folder: string, define: (path: string) => void): void {
+  describe(title, () => {
+    if (corpus === undefined) placeholders.add(it(`(needs ${folder}/)`));
+    else define(join(corpus, folder));
+  });
+}
+
+/** Whether `test` stands for a group of tests that could not run without the corpus. */
+export function isCorpusPlaceholder(test: Mocha.Test): boolean {
+  return placeholders.has(test);
 }

@@ -9,6 +9,7 @@ import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, symlinkSync, wri
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { commandLine, countAbove0 } from './command-line.ts';
+import { corpus } from './corpus.ts';
 import type { Mutant } from './mutants/mutant.ts';
 import { mutants } from './mutants/mutants.ts';
 import { planted } from './mutants/plant.ts';
@@ -88,7 +89,7 @@ class ProjectCopy {
     const child = spawn(process.execPath, [mocha, ...options, ...files], {
       cwd: this.#folder,
       stdio: ['ignore', 'pipe', 'ignore'],
-      env: { ...process.env, SHOAL_CORPUS: process.env.SHOAL_CORPUS ?? resolve(root, '../shared/corpus') },
+      env: { ...process.env, SHOAL_CORPUS: corpus },
     });
     let output = '';
     let isLate = false;

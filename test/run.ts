@@ -3,7 +3,8 @@
  * (`workers/lab-files.ts`) and leaves out the longest unit tests (`workers/selection.ts`) and most seeds; `--all` has everything.
  * Names of stages as arguments run only those, with all of their files: lint types unit simulation lab installed-engine.
  * `--workers=N` runs N files of a stage at once, `--only=PART,PART` runs only files with such a part in their path
- * (`lab/nodes/failover`). With CI set, a skipped test is a failure.
+ * (`lab/nodes/failover`). With CI set, a skipped test is a failure, unless it needs the corpus and that is absent
+ * (`corpus.ts`).
  * A file of the lab that fails is run once more, alone: it has failed when it fails again, and else is named as unsteady.
  * `npm run never-had` is one more stage, of scripts that the lab's has among others.
  */
@@ -19,7 +20,15 @@ import { expectedSeconds } from './workers/durations.ts';
 import { Pool } from './workers/pool.ts';
 import { FileQueue } from './workers/queue.ts';
 import { failedFiles, withRepeated } from './workers/repetition.ts';
-import { closingLines, merge, type Report, reportOf, sourcePath, timeLines } from './workers/report.ts';
+import {
+  closingLines,
+  hasFailed,
+  merge,
+  type Report,
+  reportOf,
+  sourcePath,
+  timeLines,
+} from './workers/report.ts';
 import {
   hasTwoEngines,
   isLab,
@@ -217,7 +226,7 @@ async function main(): Promise<void> {
   reports.push(checkTraces(before));
   const whole = merge(reports);
   for (const line of closingLines(whole)) console.log(line);
-  process.exit(whole.failures.length > 0 || (process.env.CI && whole.skipped.length > 0) ? 1 : 0);
+  process.exit(hasFailed(whole, Boolean(process.env.CI)) ? 1 : 0);
 }
 
 try {

@@ -7,7 +7,7 @@ import { Command } from 'commander';
 import { exitStatusOf, makeProgram } from '../../cli/commands/commands.ts';
 import { makeProgram as makeDaemonProgram, readFlags, tlsOf } from '../../cli/daemon/daemon-flags.ts';
 import { takeSwitchValues, UsageError } from '../../cli/usage-error.ts';
-import { findCorpus } from '../corpus.ts';
+import { describeWithCorpus } from '../corpus.ts';
 import { runProgram, TestDaemon } from './clusters/daemon.ts';
 
 const nowhere = ['-H', 'unix:///nowhere/shoal.sock'];
@@ -122,8 +122,6 @@ describe('cli: usage', function () {
   });
 });
 
-const flagsPath = join(findCorpus(), 'docker-api', 'cli-flags.json');
-
 interface DockerFlags {
   readonly commands: Record<
     string,
@@ -131,9 +129,9 @@ interface DockerFlags {
   >;
 }
 
-describe('cli: docker’s flags', () => {
-  it('every flag of docker exists with its short form, and takes a value if docker’s does', function () {
-    if (!existsSync(flagsPath)) return this.skip();
+describeWithCorpus('cli: docker’s list of flags', 'docker-api', (folder) => {
+  it('every flag of docker exists with its short form, and takes a value if docker’s does', () => {
+    const flagsPath = join(folder, 'cli-flags.json');
     const { commands } = JSON.parse(readFileSync(flagsPath, 'utf8')) as DockerFlags;
     const program = makeProgram();
     const lacking: string[] = [];

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { closingLines, emptyReport, merge, type Report, reportOf, timeLines } from './report.ts';
+import { closingLines, emptyReport, hasFailed, merge, type Report, reportOf, timeLines } from './report.ts';
 
 const one: Report = {
   ...emptyReport,
@@ -36,6 +36,25 @@ describe('reports of tests', () => {
       'skipped: a may',
       '5 passed, 1 failed, 1 skipped',
     ]);
+  });
+
+  it('list the groups that need the absent corpus, with the reason', () => {
+    const needCorpus = ['test/a.test.ts: a (needs compose/)'];
+    const lines = closingLines(merge([other, { ...emptyReport, needCorpus }]));
+    assert.match(lines[1]!, /^SHOAL_CORPUS is not set, and \/.* does not exist\. See .* docs\/testing\.md/);
+    assert.deepEqual(lines.slice(2), [
+      'not run: test/a.test.ts: a (needs compose/)',
+      '3 passed, 0 failed, 0 skipped; groups not run without the corpus: 1',
+    ]);
+  });
+
+  it('fail in CI when a test was skipped, but not when the corpus is absent', () => {
+    const withoutCorpus = { ...other, needCorpus: ['a'] };
+    assert.equal(hasFailed(withoutCorpus, true), false);
+    assert.equal(hasFailed({ ...withoutCorpus, skipped: ['b'] }, true), true);
+    assert.equal(hasFailed({ ...other, skipped: ['b'] }, true), true);
+    assert.equal(hasFailed({ ...other, skipped: ['b'] }, false), false);
+    assert.equal(hasFailed(one, false), true);
   });
 
   it('name what failed at first only with the whole error, and do not count it', () => {

@@ -1,4 +1,5 @@
 /** What became of tests: of a file, of a stage, of a whole run. */
+import { whyNoCorpus } from '../corpus.ts';
 import type { TestOutcome } from '../never-had.ts';
 
 export interface Failure {
@@ -17,6 +18,8 @@ export interface Report {
   readonly unsteady: readonly Failure[];
   /** Full titles. */
   readonly skipped: readonly string[];
+  /** Groups of tests that did not run because the corpus is absent, each with its file; not among `skipped`. */
+  readonly needCorpus: readonly string[];
   readonly tests: readonly TestOutcome[];
   /** Milliseconds that each file took, hooks included, by its path. */
   readonly tookMs: Readonly<Record<string, number>>;
@@ -27,6 +30,7 @@ export const emptyReport: Report = {
   failures: [],
   unsteady: [],
   skipped: [],
+  needCorpus: [],
   tests: [],
   tookMs: {},
 };
@@ -44,6 +48,7 @@ export function merge(reports: readonly Report[]): Report {
     failures: reports.flatMap(({ failures }) => failures),
     unsteady: reports.flatMap(({ unsteady }) => unsteady),
     skipped: reports.flatMap(({ skipped }) => skipped),
+    needCorpus: reports.flatMap(({ needCorpus }) => needCorpus),
     tests: reports.flatMap(({ tests }) => tests),
     tookMs: Object.assign({}, ...reports.map(({ tookMs }) => tookMs)) as Report['tookMs'],
   };
@@ -63,12 +68,28 @@ export function timeLines(tookMs: Report['tookMs']): string[] {
 }
 
 /** What a run ends with: what failed, at first only or in the end, the names of what was skipped, and one line of counts. */
-export function closingLines({ passed, failures, unsteady, skipped }: Report): string[] {
+export function closingLines({ passed, failures, unsteady, skipped, needCorpus }: Report): string[] {
+  const notRun = needCorpus.length === 0 ? '' : `; groups not run without the corpus: ${needCorpus.length}`;
   return [
+    ...corpusLines(needCorpus),
     ...unsteadyLines(unsteady),
     ...failures.flatMap(({ where, title, message }) => [`failed: ${where}: ${title}`, ...indented(message)]),
     ...skipped.map((name) => `skipped: ${name}`),
-    `${passed} passed, ${failures.length} failed, ${skipped.length} skipped`,
+    `${passed} passed, ${failures.length} failed, ${skipped.length} skipped${notRun}`,
+  ];
+}
+
+/** In CI a skipped test fails the run. An absent corpus does not, because a clone doesn't include it. */
+export function hasFailed({ failures, skipped }: Report, isCi: boolean): boolean {
+  return failures.length > 0 || (isCi && skipped.length > 0);
+}
+
+function corpusLines(groups: readonly string[]): string[] {
+  if (groups.length === 0) return [];
+  return [
+    'These groups of tests did not run, because they need the corpus of test data from Docker and etcd.',
+    `${whyNoCorpus}. See "Test data from other projects" in docs/testing.md.`,
+    ...groups.map((group) => `not run: ${group}`),
   ];
 }
 

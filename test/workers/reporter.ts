@@ -2,6 +2,7 @@
 import { relative } from 'node:path';
 import { inspect } from 'node:util';
 import Mocha from 'mocha';
+import { isCorpusPlaceholder } from '../corpus.ts';
 import type { TestOutcome } from '../never-had.ts';
 import { emptyReport, type Failure, type Report, sourcePath } from './report.ts';
 
@@ -21,6 +22,7 @@ export class FileReporter extends Mocha.reporters.Spec {
     const { done } = options.reporterOptions as ReporterOptions;
     const failures: Failure[] = [];
     const skipped: string[] = [];
+    const needCorpus: string[] = [];
     const tests: TestOutcome[] = [];
     const tookMs: Record<string, number> = {};
     const note = (test: Mocha.Runnable, state: TestOutcome['state']): string => {
@@ -38,8 +40,9 @@ export class FileReporter extends Mocha.reporters.Spec {
       failures.push({ where, title: test.fullTitle(), message, details: inspect(error) });
     });
     runner.on('pending', (test) => {
-      skipped.push(test.fullTitle());
-      note(test, 'skipped');
+      const where = note(test, 'skipped');
+      if (isCorpusPlaceholder(test)) needCorpus.push(`${where}: ${test.fullTitle()}`);
+      else skipped.push(test.fullTitle());
     });
     const began = new Map<Mocha.Suite, number>();
     runner.on('suite', (suite) => {
@@ -53,7 +56,7 @@ export class FileReporter extends Mocha.reporters.Spec {
     });
     runner.once('end', () => {
       const passed = tests.filter(({ state }) => state === 'passed').length;
-      done({ ...emptyReport, passed, failures, skipped, tests, tookMs });
+      done({ ...emptyReport, passed, failures, skipped, needCorpus, tests, tookMs });
     });
   }
 

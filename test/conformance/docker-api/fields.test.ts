@@ -3,7 +3,7 @@
  * an empty field never gets an error about an unknown one.
  */
 import assert from 'node:assert/strict';
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import {
   readConfigSpec,
@@ -17,8 +17,8 @@ import {
 } from '../../../manager/api/validation/cluster-schema.ts';
 import { readServiceSpec } from '../../../manager/api/validation/service-schema.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
+import { describeWithCorpus } from '../../corpus.ts';
 
-const corpus = path.join(process.env.SHOAL_CORPUS ?? path.resolve('..', 'shared', 'corpus'), 'docker-api');
 const versions = ['1.41', '1.47', '1.51'];
 
 interface Schema {
@@ -89,12 +89,8 @@ function bodies(swagger: Swagger, schema: Schema, depth = 0): [path: string, bod
 }
 
 for (const version of versions) {
-  describe(`conformance: the fields of Docker API ${version}`, () => {
-    const file = path.join(corpus, `swagger-v${version}.json`);
-    if (!existsSync(file)) {
-      it.skip(`needs ${path.basename(file)} of the recorded corpus (SHOAL_CORPUS)`);
-      return;
-    }
+  describeWithCorpus(`conformance: the fields of Docker API ${version}`, 'docker-api', (folder) => {
+    const file = path.join(folder, `swagger-v${version}.json`);
     const swagger = JSON.parse(readFileSync(file, 'utf8')) as Swagger;
     for (const [name, read, find] of readers) {
       it(`of ${name} are all in our schema`, () => {

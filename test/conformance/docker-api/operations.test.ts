@@ -3,10 +3,11 @@
  * The type of each response must be one that the description of that version allows.
  */
 import assert from 'node:assert/strict';
+import { describeWithCorpus } from '../../corpus.ts';
 import { TestApi } from '../../manager/api/host.ts';
 import { Asker } from './asker.ts';
 import { exercises } from './exercises.ts';
-import { corpusFile, type Recording, readCorpus } from './recording.ts';
+import { type Recording, readCorpus } from './recording.ts';
 import { answerFaults, type Description } from './swagger.ts';
 
 interface Operation {
@@ -42,25 +43,17 @@ function operationOf(request: string): { method: string; path: string } {
 /** Not in the recordings. A stock engine (20.10.24) gave the same responses. */
 const sameOfEngine = ['DELETE /nodes/{id} status 400', 'POST /services/{id}/update .Warnings null'];
 
-describe('conformance: the swarm operations of the API', () => {
-  const files = [
+describeWithCorpus('conformance: the swarm operations of the API', 'docker-api', (folder) => {
+  const operations = readCorpus<{ operations: Operation[] }>(
+    folder,
     'swarm-endpoints.json',
-    'real-swarm.json',
-    ...versions.map((minor) => `swagger-v1.${minor}.json`),
-  ];
-  if (files.some((file) => corpusFile(file) === undefined)) {
-    it.skip('needs the descriptions in the corpus (SHOAL_CORPUS)');
-    return;
-  }
-  const operations = readCorpus<{ operations: Operation[] }>('swarm-endpoints.json').operations.filter(
-    ({ group }) => group === 'swarm',
-  );
+  ).operations.filter(({ group }) => group === 'swarm');
 
   it('are 30', () => assert.equal(operations.length, 30));
 
   for (const minor of versions) {
     describe(`in API 1.${minor}`, () => {
-      const description = readCorpus<Description>(`swagger-v1.${minor}.json`);
+      const description = readCorpus<Description>(folder, `swagger-v1.${minor}.json`);
       let api: TestApi;
       let asker: Asker;
       before(async () => {
@@ -81,11 +74,13 @@ describe('conformance: the swarm operations of the API', () => {
         // Lists and maps that are null when empty, as in a real engine's responses.
         const real = new Set([
           ...sameOfEngine,
-          ...Object.values(readCorpus<Recording>('real-swarm.json')).flatMap(({ request, status, body }) => {
-            const operation = operationOf(request);
-            const faults = answerFaults(description, operation, status, body) ?? [];
-            return faults.map(({ path, got }) => `${operation.method} ${operation.path} ${path} ${got}`);
-          }),
+          ...Object.values(readCorpus<Recording>(folder, 'real-swarm.json')).flatMap(
+            ({ request, status, body }) => {
+              const operation = operationOf(request);
+              const faults = answerFaults(description, operation, status, body) ?? [];
+              return faults.map(({ path, got }) => `${operation.method} ${operation.path} ${path} ${got}`);
+            },
+          ),
         ]);
         assert.ok(
           [...real].every((fault) => fault.endsWith(' null') || sameOfEngine.includes(fault)),

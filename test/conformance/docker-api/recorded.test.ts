@@ -6,17 +6,11 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
+import { describeWithCorpus } from '../../corpus.ts';
 import { repositoryRoot } from '../../lab/lab.ts';
 import { type Answer, TestApi, TestHost } from '../../manager/api/host.ts';
 import { type Difference, differences } from './difference.ts';
-import {
-  corpusFile,
-  type Recorded,
-  RecordedEngine,
-  type Recording,
-  readCorpus,
-  storeRecorded,
-} from './recording.ts';
+import { type Recorded, RecordedEngine, type Recording, readCorpus, storeRecorded } from './recording.ts';
 
 /** A line of the table: the requests, the field of their responses, and why it differs. */
 interface Justification {
@@ -75,16 +69,12 @@ const recordings: [string, string, (host: TestHost, recording: Recording) => voi
   ['outside of a swarm', 'real-noswarm.json', (host) => host.become({ kind: 'none' })],
 ];
 
-describe('conformance: the responses of a stock engine', () => {
-  if (recordings.some(([, file]) => corpusFile(file) === undefined)) {
-    it.skip('needs real-swarm.json and real-noswarm.json of the recorded corpus (SHOAL_CORPUS)');
-    return;
-  }
+describeWithCorpus('conformance: the responses of a stock engine', 'docker-api', (folder) => {
   const justifications = readJustifications();
   let replayed = 0;
   for (const [title, file, prepare] of recordings) {
     describe(title, () => {
-      const recording = readCorpus<Recording>(file);
+      const recording = readCorpus<Recording>(folder, file);
       let api: TestApi;
       let engine: RecordedEngine;
       before(async () => {

@@ -2,7 +2,7 @@
  * Responses of a stock Docker Engine that were recorded with and without a swarm. They are stored in a test host,
  * together with an engine that returns the recorded networks and facts.
  */
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import http from 'node:http';
 import os from 'node:os';
 import path from 'node:path';
@@ -25,16 +25,8 @@ export interface Recorded {
 /** Requests and responses by a short name of the request. */
 export type Recording = Record<string, Recorded>;
 
-const corpus = path.join(process.env.SHOAL_CORPUS ?? path.resolve('..', 'shared', 'corpus'), 'docker-api');
-
-/** The path of a file in the corpus; undefined when it does not exist. */
-export function corpusFile(name: string): string | undefined {
-  const file = path.join(corpus, name);
-  return existsSync(file) ? file : undefined;
-}
-
-export function readCorpus<T>(name: string): T {
-  return JSON.parse(readFileSync(path.join(corpus, name), 'utf8')) as T;
+export function readCorpus<T>(folder: string, name: string): T {
+  return JSON.parse(readFileSync(path.join(folder, name), 'utf8')) as T;
 }
 
 // ---------------------------------------------------------------- the recorded objects, stored

@@ -1,9 +1,9 @@
 /** Checks that each flag of the docker CLI has a case in this folder, and that our own client accepts it. */
 import assert from 'node:assert/strict';
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { runProgram } from '../../cli/clusters/daemon.ts';
-import { findCorpus } from '../../corpus.ts';
+import { describeWithCorpus } from '../../corpus.ts';
 import { clusterCases } from './cluster.ts';
 import { listingCasesAll } from './listings.ts';
 import { membershipCases } from './membership.ts';
@@ -27,17 +27,18 @@ interface Listed {
   commands: Record<string, { flags: { flag: string }[] }>;
 }
 
-describe('conformance: the docker CLI’s flags', () => {
-  it('each has a case', function () {
-    const path = join(findCorpus(), 'docker-api', 'cli-flags.json');
-    if (!existsSync(path)) return this.skip();
+describeWithCorpus('conformance: the docker CLI’s list of flags', 'docker-api', (folder) => {
+  it('each has a case', () => {
+    const path = join(folder, 'cli-flags.json');
     const listed = (JSON.parse(readFileSync(path, 'utf8')) as Listed).commands;
     assert.deepEqual([...commands].sort(), Object.keys(listed).sort());
     for (const [command, { flags }] of Object.entries(listed)) {
       assert.deepEqual(flagsOf(command).sort(), flags.map(({ flag }) => flag).sort(), command);
     }
   });
+});
 
+describe('conformance: the docker CLI’s flags', () => {
   for (const command of commands) {
     it(`our own client accepts those of ${command}, or refuses them by name`, async () => {
       const words = command.split(' ').slice(1);

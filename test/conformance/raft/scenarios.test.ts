@@ -1,35 +1,28 @@
 /**
- * Tests the consensus core with text scenarios: etcd's own, if they are available (SHOAL_CORPUS names the directory
- * above etcd-raft), and those of this project, which `npm run scenarios -- --rewrite FILE` updates.
+ * Tests the consensus core with text scenarios: etcd's own from the corpus, and those of this project, which
+ * `npm run scenarios -- --rewrite FILE` updates.
  */
+import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import path from 'node:path';
+import { describeWithCorpus } from '../../corpus.ts';
 import { runScenarioFile, withoutLogLines } from './scenario-file.ts';
 
 // This file runs from dist/test/conformance/raft.
 const root = path.resolve(import.meta.dirname, '../../../..');
-const corpus = path.join(process.env.SHOAL_CORPUS ?? path.resolve(root, '../shared/corpus'), 'etcd-raft');
 const own = path.join(root, 'test/scenarios/raft');
 
 function filesIn(folder: string): string[] {
-  if (!fs.existsSync(folder)) return [];
-  return fs
-    .readdirSync(folder)
-    .filter((name) => name.endsWith('.txt'))
-    .sort();
+  const files = fs.readdirSync(folder).filter((name) => name.endsWith('.txt'));
+  assert.ok(files.length > 0, `${folder} has no scenarios`);
+  return files.sort();
 }
 
 const folders = ['quorum', 'confchange', 'interaction'];
 
-describe('consensus core: etcd scenarios', () => {
+describeWithCorpus('consensus core: etcd scenarios', 'etcd-raft', (corpus) => {
   for (const folder of folders) {
-    const files = filesIn(path.join(corpus, folder));
-    if (files.length === 0) {
-      it(`${folder} (the corpus is not available)`, function () {
-        this.skip();
-      });
-    }
-    for (const file of files) {
+    for (const file of filesIn(path.join(corpus, folder))) {
       it(`${folder}/${file}`, () => {
         runScenarioFile(path.join(corpus, folder, file), { normalise: withoutLogLines });
       });

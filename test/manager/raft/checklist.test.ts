@@ -1,13 +1,12 @@
 /** test/conformance/raft/checklist.md against the code: every property of etcd's raft has a test of ours that exists. */
 import assert from 'node:assert/strict';
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { findCorpus } from '../../corpus.ts';
+import { describeWithCorpus } from '../../corpus.ts';
 
 // This file runs from dist/test/manager/raft.
 const root = resolve(import.meta.dirname, '../../../..');
 const page = readFileSync(join(root, 'test/conformance/raft/checklist.md'), 'utf8');
-const lists = join(findCorpus(), 'checklists');
 
 interface Row {
   readonly property: string;
@@ -34,10 +33,11 @@ describe('the checklist of raft properties', () => {
       assert.ok(isThere, `${property}: no test "${title}" in ${file}.test.ts`);
     }
   });
+});
 
+describeWithCorpus('the checklist of raft properties', 'checklists', (lists) => {
   for (const name of ['raft_paper_test', 'raft_test']) {
-    it(`has all names of ${name} (the collection is ${existsSync(lists) ? '' : 'not '}here)`, function () {
-      if (!existsSync(lists)) this.skip();
+    it(`has all names of ${name}`, () => {
       const list = readFileSync(join(lists, `raft-checklist-${name}.md`), 'utf8');
       for (const [, property] of list.matchAll(/^- (Test\w+)/gm)) {
         assert.ok(

@@ -1,9 +1,9 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: variables of compose files, not of this one
 import assert from 'node:assert/strict';
-import { existsSync, readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { compileCompose, parseCompose } from '../../../proto/compose/compose.ts';
+import { describeWithCorpus } from '../../corpus.ts';
 import { compile, complaints, stackLabels, web } from './files.ts';
 
 describe('compose: files', () => {
@@ -408,21 +408,11 @@ describe('compose: errors have their line', () => {
   });
 });
 
-describe("compose: Docker's own files", () => {
-  const corpus = join(findCorpus(), 'compose');
-
-  function findCorpus(): string {
-    if (process.env.SHOAL_CORPUS) return process.env.SHOAL_CORPUS;
-    let folder = dirname(fileURLToPath(import.meta.url));
-    while (!existsSync(join(folder, 'package.json')) && folder !== '/') folder = dirname(folder);
-    return join(folder, '..', 'shared', 'corpus');
-  }
-
+describeWithCorpus("compose: Docker's own files", 'compose', (corpus) => {
   const names = ['full-example.yml', 'full-stack.yml', 'stack-with-named-resources.yml'];
   for (const name of names) {
-    it(name, function () {
+    it(name, () => {
       const path = join(corpus, name);
-      if (!existsSync(path)) this.skip();
       const input = { files: [{ path, content: readFileSync(path, 'utf8') }], environment: {} };
       const { file, problems } = parseCompose(input);
       assert.deepEqual([problems.errors, problems.warnings], [[], []]);
