@@ -13,8 +13,8 @@ export interface Context {
 /** Adds -f/--format and -q/--quiet, which every list has. */
 export function listOptions(command: Command): Command {
   return command
-    .option('--format <format>', 'table, json, or a Go template such as "{{.ID}}: {{.Name}}"')
-    .option('-q, --quiet', 'print ids only');
+    .option('--format <format>', 'output format: table, json, or a Go template such as "{{.ID}}: {{.Name}}"')
+    .option('-q, --quiet', 'only display IDs');
 }
 
 /** Collects an option that may be given several times. */

@@ -34,7 +34,7 @@ interface KeyFlags {
 
 /** Adds the noun with its verbs. */
 export function addBackupCommands(program: Command, context: Context): void {
-  const backup = program.command('backup').description('back the cluster up and restore it');
+  const backup = program.command('backup').description('back up and restore the cluster');
   addCreate(backup, context);
   addInspect(backup);
   addVerify(backup, context);
@@ -44,11 +44,11 @@ export function addBackupCommands(program: Command, context: Context): void {
 function addCreate(backup: Command, context: Context): void {
   backup
     .command('create')
-    .description('write the managers’ whole state into one encrypted file, while the cluster runs')
+    .description('save the state of the running cluster to an encrypted file')
     .argument('<file>', 'the file to create; only its owner can read it')
     .option(
       '--key-file <path>',
-      'encrypt it with the key in this file (default: the unlock key if autolock is on, else a new key, printed once)',
+      'file with the encryption key (default: the unlock key if autolock is on, otherwise a new key that is printed once)',
     )
     .option('--force', 'replace an existing file')
     .action(async (file: string, flags: KeyFlags & { force?: boolean }) => {
@@ -128,7 +128,7 @@ async function* withProgress(source: AsyncIterable<Buffer>): AsyncGenerator<Buff
 function addInspect(backup: Command): void {
   backup
     .command('inspect')
-    .description('print the cluster, time and size of a backup; its key is not needed')
+    .description('show the cluster, time and size of a backup (no key needed)')
     .argument('<file>')
     .action((file: string) => {
       const bytes = readBackupFile(file);
@@ -150,7 +150,7 @@ function addVerify(backup: Command, context: Context): void {
     .command('verify')
     .description('test the restore of a backup in memory, without changing any cluster or disk')
     .argument('<file>')
-    .option('--key-file <path>', 'file that holds the key (default: a prompt)')
+    .option('--key-file <path>', 'file with the encryption key (default: prompt for the key)')
     .action(async (file: string, flags: KeyFlags) => {
       const made = await openWithKey(file, flags);
       const { verifyBackup } = await import('../../manager/backup-verification.ts');
@@ -195,15 +195,15 @@ interface RestoreFlags extends KeyFlags {
 function addRestore(backup: Command, context: Context): void {
   backup
     .command('restore')
-    .description('make this node, which is in no cluster yet, the only manager of the cluster in a backup')
+    .description('restore a backup on a node that is not in a cluster, making it the only manager')
     .argument('<file>')
-    .option('--key-file <path>', 'file that holds the key (default: a prompt)')
-    .option('--advertise-addr <address>', 'address at which other nodes reach this one (HOST[:PORT])')
-    .option('--listen-addr <address>', "address of the cluster's port (default: the daemon's --listen-addr)")
-    .option('--availability <availability>', 'active, pause or drain', 'active')
+    .option('--key-file <path>', 'file with the encryption key (default: prompt for the key)')
+    .option('--advertise-addr <address>', 'address advertised to other nodes (HOST[:PORT])')
+    .option('--listen-addr <address>', "listen address (default: the daemon's --listen-addr)")
+    .option('--availability <availability>', 'availability: active, pause or drain', 'active')
     .option(
       '--wait-for-nodes <duration>',
-      'how long to wait for workers before their tasks are run elsewhere',
+      'how long to wait for workers before rescheduling their tasks',
       '10m',
     )
     .action(async (file: string, flags: RestoreFlags) => {

@@ -31,11 +31,11 @@ const usageStatus = 2;
 /** The program; parsing a command line runs its command. */
 export function makeProgram(): Command {
   const program = new Command('shoal')
-    .description('a cluster scheduler for containers')
+    .description('a Docker Swarm compatible cluster scheduler')
     .version(packageVersion(), '-v, --version')
-    .option('-H, --host <host>', `daemon to talk to (default: $SHOAL_HOST, else ${defaultHost})`)
+    .option('-H, --host <host>', `daemon to connect to (default: $SHOAL_HOST or ${defaultHost})`)
     .enablePositionalOptions()
-    .addHelpText('after', '\nRun "shoal COMMAND --help" for the help of a command.');
+    .addHelpText('after', '\nRun "shoal COMMAND --help" for more information on a command.');
   const context: Context = {
     clock: realClock,
     client: () => {
@@ -66,7 +66,7 @@ export function makeProgram(): Command {
   addCompletionCommands(program, context);
   program
     .command(relayCommand, { hidden: true })
-    .description("pass standard input and output on to this machine's daemon, for ssh:// hosts")
+    .description("forward standard input and output to this machine's daemon, for ssh:// hosts")
     .action(() => relayStandardStreams((process.env.SHOAL_HOST || defaultHost).replace('unix://', '')));
   addDockerHints(program);
   for (const command of allCommands(program)) finish(command);
@@ -80,7 +80,7 @@ function finish(command: Command): void {
     .configureOutput({ writeErr: (text) => process.stderr.write(visible(text)) })
     .enablePositionalOptions()
     .configureHelp({ sortOptions: true })
-    .showHelpAfterError(`Run "${pathOf(command)} --help" for how to use it.`);
+    .showHelpAfterError(`Run "${pathOf(command)} --help" for more information.`);
 }
 
 function pathOf(command: Command): string {

@@ -54,17 +54,17 @@ export function addNetworkCommands(program: Command, context: Context): void {
     .command('create')
     .description('create a network')
     .argument('<name>')
-    .option('-d, --driver <driver>', 'driver', 'overlay')
+    .option('-d, --driver <driver>', 'driver to manage the network', 'overlay')
     .addOption(new Option('--scope <scope>', 'scope').choices(['swarm']).hideHelp())
-    .option('--subnet <cidr>', 'subnet', collect)
-    .option('--gateway <address>', 'gateway of the subnet; several are in the order of --subnet', collect)
-    .option('--ip-range <cidr>', 'part of the subnet from which addresses are assigned', collect)
-    .option('--internal', 'without connections to the outside')
-    .option('--attachable', 'let containers outside of services attach')
-    .option('--ingress', 'use it for the routing mesh, which answers published ports on every node')
-    .option('--ipv6', 'assign IPv6 addresses too')
-    .option('--label <key=value>', 'label', collect)
-    .option('-o, --opt <key=value>', 'option of the driver', collect)
+    .option('--subnet <cidr>', 'subnet in CIDR format', collect)
+    .option('--gateway <address>', 'gateway for the subnet; repeat in the order of --subnet', collect)
+    .option('--ip-range <cidr>', 'allocate container IP addresses from a sub-range', collect)
+    .option('--internal', 'restrict external access to the network')
+    .option('--attachable', 'enable manual container attachment')
+    .option('--ingress', 'create the routing-mesh network, which serves published ports on every node')
+    .option('--ipv6', 'enable IPv6 address assignment')
+    .option('--label <key=value>', 'set metadata on the network', collect)
+    .option('-o, --opt <key=value>', 'set driver-specific options', collect)
     .action(async (name: string, flags: NetworkFlags) => {
       const { Id, Warning } = await context
         .client()
@@ -74,8 +74,8 @@ export function addNetworkCommands(program: Command, context: Context): void {
     });
   refuseFlags(create, refusedNetworkFlags);
   listOptions(network.command('ls').alias('list').description('list networks'))
-    .option('-f, --filter <filter>', 'id, name, driver, label or scope: key=value', collect)
-    .option('--no-trunc', 'do not shorten ids')
+    .option('-f, --filter <filter>', 'filter by id, name, driver, label or scope (key=value)', collect)
+    .option('--no-trunc', 'do not truncate output')
     .action(async (flags: ListOptions & { filter?: string[]; trunc?: boolean }) => {
       const found = await context
         .client()
@@ -145,7 +145,7 @@ type InspectedNetwork = NetworkResource & {
 function addNetworkInspect(network: Command, context: Context): void {
   const command = network
     .command('inspect')
-    .description('print networks in full, with their endpoints and the nodes that have programmed them')
+    .description('display detailed information on networks, including their endpoints and nodes')
     .argument('<name...>');
   inspectOptions(command, true).action((names: string[], flags: InspectFlags) =>
     inspect(names, flags, {
@@ -243,9 +243,9 @@ function prettyNetwork(network: InspectedNetwork): string {
 function addDifference(network: Command, context: Context): void {
   network
     .command('diff')
-    .description('print the changes that a node would make in its kernel now, without making them')
-    .argument('<node>', 'id, name or self')
-    .option('--format <format>', 'json, for programs')
+    .description("show how a node's kernel network configuration differs from the desired state")
+    .argument('<node>', 'node ID, name or "self"')
+    .option('--format <format>', 'output format: json')
     .action(async (name: string, flags: Pick<ListOptions, 'format'>) => {
       const path = `/nodes/${encodeURIComponent(name)}/network-difference`;
       const difference = await context.client().get<NetworkDifference>(path);
@@ -264,18 +264,18 @@ function addTrace(network: Command, context: Context): void {
   network
     .command('trace')
     .description(
-      'print, step by step, where a connection from a task to a service, or from outside to a published port, goes, and test it with a DNS query and TCP connections without payload',
+      'trace a connection from a task to a service, or from outside to a published port, and test it with a DNS query and empty TCP connections',
     )
     .argument(
       '<task | node:port>',
-      'the task that connects, by id or name, such as web.1; for a connection from outside, a node and a published port, such as h1:8080 or h1:53/udp',
+      'source task (ID or name, such as web.1); for a connection from outside, a node and a published port, such as h1:8080 or h1:53/udp',
     )
     .argument(
       '[service:port]',
-      'what the task connects to: a name as the task would use it, and a port, such as db:5432 or dns:53/udp',
+      'destination name and port as the task would use them, such as db:5432 or dns:53/udp',
     )
     .option('--ipv6', 'use the IPv6 addresses of the name or of the node')
-    .option('--format <format>', 'json, for programs')
+    .option('--format <format>', 'output format: json')
     .action(async (from: string, to: string | undefined, flags: TraceFlags) => {
       const { path, asked } = traceRequest(from, to);
       const ipv6 = flags.ipv6 ? { ipv6: 'true' } : {};

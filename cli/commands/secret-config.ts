@@ -24,11 +24,11 @@ export function addSecretConfigCommands(program: Command, context: Context, kind
   const noun = program.command(kind).description(`manage ${kind}s`);
   const create = noun
     .command('create')
-    .description(`create a ${kind} from a file or, with -, from standard input`)
+    .description(`create a ${kind} from a file or standard input`)
     .argument('<name>')
-    .argument('<file>', 'a path, or - for standard input')
-    .option('-l, --label <key=value>', 'label', collect)
-    .option('--template-driver <driver>', 'golang: expand the Go template in the data, for each task')
+    .argument('<file>', 'file to read, or - for standard input')
+    .option('-l, --label <key=value>', `${kind} labels`, collect)
+    .option('--template-driver <driver>', 'template driver: golang expands the data for each task')
     .action(async (name: string, file: string, flags: { label?: string[]; templateDriver?: string }) => {
       const data = await readData(kind, file);
       const spec = {
@@ -41,7 +41,7 @@ export function addSecretConfigCommands(program: Command, context: Context, kind
     });
   if (kind === 'secret') refuseFlags(create, ['-d, --driver <driver>']);
   listOptions(noun.command('ls').alias('list').description(`list ${kind}s`))
-    .option('-f, --filter <filter>', 'id, name or label: key=value', collect)
+    .option('-f, --filter <filter>', 'filter by id, name or label (key=value)', collect)
     .action(async (flags: ListOptions & { filter?: string[] }) => {
       const found = await context
         .client()
@@ -81,15 +81,15 @@ function addVersions(noun: Command, context: Context, kind: 'secret' | 'config')
   waitOptions(
     noun
       .command('update')
-      .description(`create a new version of a ${kind}, for the services that use it`)
+      .description(`create a new version of a ${kind} and update the services that use it`)
       .argument('<name>')
-      .argument('<file>', 'a path, or - for standard input'),
+      .argument('<file>', 'file to read, or - for standard input'),
   ).action(async (name: string, file: string, flags: WaitFlags) => {
     const Data = (await readData(kind, file)).toString('base64');
     await change(name, 'versions', { Data }, flags);
   });
   waitOptions(
-    noun.command('rollback').description(`return to the previous version of a ${kind}`).argument('<name>'),
+    noun.command('rollback').description(`revert to the previous version of a ${kind}`).argument('<name>'),
   ).action((name: string, flags: WaitFlags) => change(name, 'rollback', {}, flags));
 }
 
@@ -143,7 +143,7 @@ function prettyFile(
 }
 
 function addInspect(noun: Command, context: Context, kind: 'secret' | 'config'): void {
-  const command = noun.command('inspect').description('print in full').argument('<name...>');
+  const command = noun.command('inspect').description(`show details of ${kind}s`).argument('<name...>');
   inspectOptions(command, true).action((names: string[], flags: InspectFlags) =>
     inspect(names, flags, {
       type: kind === 'secret' ? 'Secret' : 'Config',
@@ -158,7 +158,7 @@ export function addRemove(noun: Command, context: Context, path: string): void {
   noun
     .command('rm')
     .alias('remove')
-    .description('remove')
+    .description(`remove one or more ${noun.name()}s`)
     .argument('<name...>')
     .action((names: string[]) =>
       forEach(names, async (name) => {

@@ -40,14 +40,14 @@ export function addStackCommands(program: Command, context: Context): void {
       printList(stacks, stackColumns, (row) => row.Name, flags);
     },
   );
-  taskListOptions(stack.command('ps').description("list a stack's tasks").argument('<stack>')).action(
+  taskListOptions(stack.command('ps').description('list the tasks in the stack').argument('<stack>')).action(
     async (name: string, flags: TaskListFlags) => {
       await requireStack(context, name);
       await listTasks(context, { label: [`${stackLabel}=${name}`] }, flags);
     },
   );
-  listOptions(stack.command('services').description("list a stack's services").argument('<stack>'))
-    .option('-f, --filter <filter>', 'id, name, label or mode: key=value', collect)
+  listOptions(stack.command('services').description('list the services in the stack').argument('<stack>'))
+    .option('-f, --filter <filter>', 'filter by id, name, label or mode (key=value)', collect)
     .action(async (name: string, flags: ListOptions & { filter?: string[] }) => {
       await requireStack(context, name);
       const services = await fetchServices(context, [...(flags.filter ?? []), `label=${stackLabel}=${name}`]);
@@ -57,7 +57,7 @@ export function addStackCommands(program: Command, context: Context): void {
   addHistory(stack, context, 'stacks');
   addStackRollback(stack, context);
   const config = composeOptions(
-    stack.command('config').description('print the merged and checked compose files'),
+    stack.command('config').description('output the final compose file, after merging and interpolation'),
   ).action(async (flags: ComposeFlags) => {
     const input = composeInput(flags);
     const { compileCompose, parseCompose } = await compiler();
@@ -75,7 +75,7 @@ function addRemove(stack: Command, context: Context): void {
     .aliases(['remove', 'down'])
     .description('remove stacks')
     .argument('<stack...>')
-    .option('-d, --detach', 'do not wait until their tasks are gone (default; --detach=false waits)')
+    .option('-d, --detach', 'do not wait for stack removal (default; use --detach=false to wait)')
     .action((names: string[], flags: WaitFlags) =>
       forEach(names, async (name) => {
         const done = await context.client().delete<DeployAnswer>(stackPath(name));
@@ -116,7 +116,7 @@ function compiler() {
 function composeOptions(command: Command): Command {
   return command.option(
     '-c, --compose-file <path>',
-    'compose file, or - for standard input; several are merged',
+    'path to a compose file, or - for standard input; repeat to merge files',
     collect,
   );
 }
@@ -146,11 +146,14 @@ function addDeploy(stack: Command, context: Context): void {
   const command = stack
     .command('deploy')
     .alias('up')
-    .description('deploy a stack in one step: all of it or nothing')
+    .description('deploy a new stack or update an existing stack atomically')
     .argument('<stack>')
-    .option('--prune', 'remove services that are no longer in the files')
-    .option('--plan-version <version>', 'deploy only if that does what `stack plan` showed with this version')
-    .option('--with-registry-auth', 'send the registry credentials of docker login to the nodes')
+    .option('--prune', 'prune services that are no longer referenced')
+    .option(
+      '--plan-version <version>',
+      'deploy only if the plan still matches this version from `stack plan`',
+    )
+    .option('--with-registry-auth', 'send registry authentication details to the nodes')
     .addOption(
       // The nodes resolve an image when they pull it.
       new Option('--resolve-image <when>').choices(['always', 'changed', 'never']).hideHelp(),
@@ -163,9 +166,9 @@ function addDeploy(stack: Command, context: Context): void {
 function addStackRollback(stack: Command, context: Context): void {
   const command = stack
     .command('rollback')
-    .description('return a stack to an earlier deployment')
+    .description('roll back a stack to an earlier deployment')
     .argument('<stack>')
-    .requiredOption('--to <number>', 'the deployment, as `stack history` shows it');
+    .requiredOption('--to <number>', 'deployment to roll back to (see `stack history`)');
   waitOptions(command).action(async (name: string, flags: WaitFlags & { readonly to: string }) => {
     const done = await context
       .client()
@@ -231,11 +234,11 @@ function credentialsOf(services: readonly ServiceSpec[]): Record<string, string>
 function addPlan(stack: Command, context: Context): void {
   const command = stack
     .command('plan')
-    .description('print what a deploy would do, without changing anything')
+    .description('show what a deploy would change, without applying it')
     .argument('<stack>')
-    .option('--prune', 'as deploy --prune would');
+    .option('--prune', 'include the services that deploy --prune would remove');
   composeOptions(command)
-    .option('--format <format>', 'json, for programs')
+    .option('--format <format>', 'output format: json')
     .action(async (name: string, flags: DeployFlags & { readonly format?: string }) => {
       const body = await compiledBody(name, flags);
       const plan = await context.client().post<DeployAnswer & Plan>(`${stackPath(name)}/plan`, body);

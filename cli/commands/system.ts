@@ -47,13 +47,13 @@ interface Flags {
   readonly format?: string;
 }
 
-const formatHelp = 'json, or a Go template';
+const formatHelp = 'output format: json, or a Go template';
 
 /** Adds the two commands. */
 export function addSystemCommands(program: Command, context: Context): void {
   program
     .command('version')
-    .description("print the client's and the daemon's versions")
+    .description('show the client and daemon versions')
     .option('-f, --format <format>', formatHelp)
     .action(async (flags: Flags) => {
       const Client = clientVersion();
@@ -64,7 +64,7 @@ export function addSystemCommands(program: Command, context: Context): void {
     });
   program
     .command('info')
-    .description('print the state of this node and its cluster')
+    .description('display information about this node and its cluster')
     .option('-f, --format <format>', formatHelp)
     .action(async (flags: Flags) => {
       const info = await context.client().get<Info>('/info');

@@ -12,12 +12,12 @@ import { type Shell, scripts, shells } from './shell-scripts.ts';
 export function addCompletionCommands(program: Command, context: Context): void {
   program
     .command('completion')
-    .description('print the script that completes commands in a shell')
+    .description('generate a shell completion script')
     .addArgument(new Argument('<shell>').choices([...shells]))
     .action((shell: Shell) => printExact(scripts[shell].trimEnd()));
   program
     .command('__complete', { hidden: true })
-    .description('print what can follow in a command line')
+    .description('list completions for a command line')
     .helpOption(false)
     .argument('[words...]')
     .allowUnknownOption()

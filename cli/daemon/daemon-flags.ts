@@ -45,16 +45,16 @@ export interface Flags {
 /** The daemon's command, to be parsed by readFlags. */
 export function makeProgram(): Command {
   return new Command('shoald')
-    .description('the daemon of a node: its agent, and its manager if the node is one')
+    .description('the Shoal daemon, which runs on every worker and manager node')
     .version(packageVersion(), '-v, --version')
-    .option('--data-dir <path>', "directory of this node's state", '/var/lib/shoal')
+    .option('--data-dir <path>', "directory for this node's persistent state", '/var/lib/shoal')
     .option(
       '--host <address>',
-      `where the API listens: unix:///PATH or tcp://HOST:PORT (default ${defaultHost})`,
+      `API socket to listen on: unix:///PATH or tcp://HOST:PORT (default ${defaultHost})`,
       collect,
     )
-    .option('--listen-addr <address>', 'where managers listen for nodes', '0.0.0.0:2377')
-    .option('--advertise-addr <address>', 'address at which other nodes reach this one (HOST[:PORT])')
+    .option('--listen-addr <address>', 'address on which a manager listens for other nodes', '0.0.0.0:2377')
+    .option('--advertise-addr <address>', 'address advertised to other nodes (HOST[:PORT])')
     .option(
       '--engine <address>',
       'unix:///PATH of the container engine, or "simulated"',
@@ -62,57 +62,55 @@ export function makeProgram(): Command {
     )
     .option(
       '--dashboard-addr <address>',
-      'address that serves the dashboard over TLS to users with client certificates (HOST[:PORT], port 9443 by default)',
+      'serve the dashboard on this address over TLS, for users with client certificates (HOST[:PORT], port 9443 by default)',
     )
-    .option('--metrics-addr <address>', 'address that serves /metrics; empty: none', '127.0.0.1:9323')
+    .option('--metrics-addr <address>', 'address to serve /metrics on; empty to disable', '127.0.0.1:9323')
     .option(
       '--gossip-addr <address>',
-      'address at which a manager lets stock Docker engines find each other; they always use port 7946; empty: none (default: port 7946 of the advertised host)',
+      'address on which a manager relays gossip between Docker Engine workers, which always use port 7946; empty to disable (default: port 7946 of the advertised host)',
     )
     .addOption(
       new Option(
         '--data-plane <mode>',
-        "networks between hosts: auto (if the host supports them, else proxy), proxy (a network's tasks stay on one engine, and a TCP proxy answers published ports), off (neither)",
+        "multi-host networking: auto (overlay networks if the host supports them, otherwise proxy), proxy (a network's tasks stay on one engine, and a TCP proxy serves published ports) or off",
       )
         .choices(['auto', 'proxy', 'off'])
         .default('auto'),
     )
-    .option(
-      '--data-path-key-rotation <duration>',
-      'how often the key of encrypted networks is replaced',
-      '12h',
-    )
-    .addOption(
-      new Option('--log-level <level>', 'lowest level that is logged').choices(logLevels).default('info'),
-    )
+    .option('--data-path-key-rotation <duration>', 'key rotation interval for encrypted networks', '12h')
+    .addOption(new Option('--log-level <level>', 'logging level').choices(logLevels).default('info'))
     .addOption(
       new Option(
         '--log-format <format>',
-        "format of the log; auto is text in systemd's journal and json elsewhere",
+        "log format; auto uses text in systemd's journal and json elsewhere",
       )
         .choices(logFormats)
         .default('auto'),
     )
-    .option('--name <name>', "the node's name (default: the host's name)")
+    .option('--name <name>', 'node name (default: the hostname)')
     .option(
       '--node-generic-resource <resource>',
-      'generic resource of the node: KIND=AMOUNT, or KIND=ID once for each piece; added to those that its engine reports',
+      'advertise a user-defined resource in addition to the engine’s: KIND=AMOUNT, or KIND=ID for each unit',
       collect,
     )
     .option(
       '--tlscacert <path>',
-      'certificate authority of clients with full access to a tcp:// host, besides the users of "shoal user"',
+      'give full access over tcp:// to clients with a certificate from this CA; "shoal user" certificates also work',
     )
-    .option('--tlscert <path>', "certificate of a tcp:// host (default: one from the cluster's authority)")
-    .option('--tlskey <path>', 'key of a tcp:// host')
+    .option('--tlscert <path>', "path to the TLS certificate file (default: issued by the cluster's CA)")
+    .option('--tlskey <path>', 'path to the TLS key file')
     .option(
       '--audit-log <target>',
       'also write the audit log of this daemon to /PATH, syslog, syslog+udp://HOST:PORT or syslog+tcp://HOST:PORT',
     )
-    .option('--config-file <path>', 'file with these settings as JSON, without --', defaultSettingsPath)
-    .option('--check-config', 'check the settings and end')
+    .option(
+      '--config-file <path>',
+      'JSON configuration file; its keys are flag names without --',
+      defaultSettingsPath,
+    )
+    .option('--check-config', 'validate the configuration and exit')
     .allowExcessArguments(false)
-    .showHelpAfterError('Run "shoald --help" for its flags.')
+    .showHelpAfterError('Run "shoald --help" for more information.')
     .exitOverride();
 }
 

@@ -11,8 +11,8 @@ export function addDashboardCommand(program: Command, context: Context): void {
   program
     .command('dashboard')
     .description('show and manage the cluster in a web browser')
-    .option('-p, --port <port>', 'port on 127.0.0.1 (default: any free one)')
-    .option('--no-open', 'only print the link')
+    .option('-p, --port <port>', 'port on 127.0.0.1 (default: any free port)')
+    .option('--no-open', 'print the link without opening a browser')
     .action(async ({ port = '0', open }: { port?: string; open: boolean }) => {
       if (!/^\d+$/.test(port) || Number(port) > 65_535)
         throw new UsageError(`--port "${port}" is not a port: write a number up to 65535`);

@@ -116,33 +116,33 @@ function rolloutFlags(
   return [
     {
       flags: `--${prefix}-parallelism <count>`,
-      description: 'tasks at a time, 0: all at once (default 1)',
+      description: `maximum number of tasks in each ${prefix} step (0 for all at once; default 1)`,
       apply: (spec, value, what) => withRollout(spec, key, { Parallelism: parseCount(value, what) }),
     },
     {
       flags: `--${prefix}-delay <duration>`,
-      description: 'time between two tasks (default 0s)',
+      description: `delay between ${prefix} steps (default 0s)`,
       apply: (spec, value, what) => withRollout(spec, key, { Delay: parseDuration(value, what) }),
     },
     {
       flags: `--${prefix}-monitor <duration>`,
-      description: 'how long a new task is monitored for failure (default 5s)',
+      description: 'how long to monitor each new task for failure (default 5s)',
       apply: (spec, value, what) => withRollout(spec, key, { Monitor: parseDuration(value, what) }),
     },
     {
       flags: `--${prefix}-failure-action <action>`,
-      description: `${actions.join(', ')} (default pause)`,
+      description: `action on ${prefix} failure: ${actions.join(', ')} (default pause)`,
       apply: (spec, value, what) =>
         withRollout(spec, key, { FailureAction: parseChoiceOrDefault(value, what, actions) ?? 'pause' }),
     },
     {
       flags: `--${prefix}-max-failure-ratio <ratio>`,
-      description: 'share of failed tasks that is tolerated (default 0)',
+      description: `${prefix} failure rate to tolerate (default 0)`,
       apply: (spec, value, what) => withRollout(spec, key, { MaxFailureRatio: parseRatio(value, what) }),
     },
     {
       flags: `--${prefix}-order <order>`,
-      description: 'stop-first or start-first (default stop-first)',
+      description: `${prefix} order: stop-first or start-first (default stop-first)`,
       apply: (spec, value, what) =>
         withRollout(spec, key, {
           Order: parseChoiceOrDefault(value, what, ['stop-first', 'start-first'] as const) ?? 'stop-first',
@@ -178,37 +178,37 @@ function replicasPerNode(spec: ServiceSpec, value: string, what: string): Servic
 const containerFlags: ScalarFlag[] = [
   {
     flags: '--hostname <name>',
-    description: "container's host name",
+    description: 'container hostname',
     apply: (spec, value) => withContainer(spec, { Hostname: value }),
   },
   {
     flags: '-u, --user <user>',
-    description: 'user or UID, optionally with :group or :GID',
+    description: 'username or UID (format: NAME|UID[:GROUP|GID])',
     apply: (spec, value) => withContainer(spec, { User: value }),
   },
   {
     flags: '-w, --workdir <path>',
-    description: 'working directory',
+    description: 'working directory inside the container',
     apply: (spec, value) => withContainer(spec, { Dir: value }),
   },
   {
     flags: '--entrypoint <command>',
-    description: "replaces the image's entry point",
+    description: 'overwrite the default ENTRYPOINT of the image',
     apply: (spec, value, what) => withContainer(spec, { Command: parseWords(value, what) }),
   },
   {
     flags: '--stop-grace-period <duration>',
-    description: 'time between the stop signal and the kill (default 10s)',
+    description: 'time to wait before force killing a container (default 10s)',
     apply: (spec, value, what) => withContainer(spec, { StopGracePeriod: parseDuration(value, what) }),
   },
   {
     flags: '--stop-signal <signal>',
-    description: 'signal that stops the container',
+    description: 'signal to stop the container',
     apply: (spec, value) => withContainer(spec, { StopSignal: value }),
   },
   {
     flags: '--oom-score-adj <score>',
-    description: 'how likely the kernel kills it when memory runs out, -1000 to 1000',
+    description: 'tune the host’s OOM preferences (-1000 to 1000)',
     apply: (spec, value, what) => withContainer(spec, { OomScoreAdj: parseInteger(value, what) }),
   },
   {
@@ -221,32 +221,32 @@ const containerFlags: ScalarFlag[] = [
 const healthFlags: ScalarFlag[] = [
   {
     flags: '--health-cmd <command>',
-    description: 'command that checks the health',
+    description: 'command to run to check health',
     apply: withHealthCommand,
   },
   {
     flags: '--health-interval <duration>',
-    description: 'time between two checks',
+    description: 'time between health checks',
     apply: (spec, value, what) => withHealth(spec, { Interval: parseDuration(value, what) }),
   },
   {
     flags: '--health-timeout <duration>',
-    description: 'time after which a check has failed',
+    description: 'maximum time to allow one health check to run',
     apply: (spec, value, what) => withHealth(spec, { Timeout: parseDuration(value, what) }),
   },
   {
     flags: '--health-start-period <duration>',
-    description: 'time after the start in which failures do not count',
+    description: 'start period in which failed health checks do not count',
     apply: (spec, value, what) => withHealth(spec, { StartPeriod: parseDuration(value, what) }),
   },
   {
     flags: '--health-start-interval <duration>',
-    description: 'time between two checks in the start period',
+    description: 'time between health checks during the start period',
     apply: (spec, value, what) => withHealth(spec, { StartInterval: parseDuration(value, what) }),
   },
   {
     flags: '--health-retries <count>',
-    description: 'failed checks in a row that make it unhealthy',
+    description: 'consecutive failures needed to report unhealthy',
     apply: (spec, value, what) => withHealth(spec, { Retries: parseSigned(value, what) }),
   },
 ];
@@ -285,12 +285,12 @@ const resourceFlags: ScalarFlag[] = [
   },
   {
     flags: '--memory-swappiness <percent>',
-    description: 'how readily the kernel swaps its memory out, 0 to 100 (-1: the default)',
+    description: 'tune memory swappiness (0 to 100; -1 for the default)',
     apply: (spec, value, what) => withResources(spec, { MemorySwappiness: parseInteger(value, what) }),
   },
   {
     flags: '--replicas-max-per-node <count>',
-    description: 'maximum number of tasks on a node (0: unlimited)',
+    description: 'maximum number of tasks per node (0: unlimited)',
     apply: replicasPerNode,
   },
 ];
@@ -298,7 +298,7 @@ const resourceFlags: ScalarFlag[] = [
 const restartFlags: ScalarFlag[] = [
   {
     flags: '--restart-condition <condition>',
-    description: 'none, on-failure or any (default any)',
+    description: 'when to restart: none, on-failure or any (default any)',
     apply: (spec, value, what) =>
       withRestart(spec, {
         Condition: parseChoiceOrDefault(value, what, ['none', 'on-failure', 'any'] as const) ?? 'any',
@@ -306,27 +306,31 @@ const restartFlags: ScalarFlag[] = [
   },
   {
     flags: '--restart-delay <duration>',
-    description: 'time before a restart (default 5s)',
+    description: 'delay between restart attempts (default 5s)',
     apply: (spec, value, what) => withRestart(spec, { Delay: parseDuration(value, what) }),
   },
   {
     flags: '--restart-max-attempts <count>',
-    description: 'maximum number of restarts',
+    description: 'maximum number of restarts before giving up',
     apply: (spec, value, what) => withRestart(spec, { MaxAttempts: parseCount(value, what) }),
   },
   {
     flags: '--restart-window <duration>',
-    description: 'time over which restarts are counted',
+    description: 'window used to evaluate the restart policy',
     apply: (spec, value, what) => withRestart(spec, { Window: parseDuration(value, what) }),
   },
 ];
 
 /** The flags with one value that `create` and `update` share. */
 export const scalarFlags: readonly ScalarFlag[] = [
-  { flags: '--replicas <count>', description: 'number of tasks; of a job: of completions', apply: replicas },
+  {
+    flags: '--replicas <count>',
+    description: 'number of tasks (for a job: number of completions)',
+    apply: replicas,
+  },
   {
     flags: '--max-concurrent <count>',
-    description: "maximum number of a job's tasks at a time (default: that of --replicas)",
+    description: 'number of job tasks to run concurrently (default: same as --replicas)',
     apply: maxConcurrent,
   },
   ...containerFlags,
@@ -337,13 +341,13 @@ export const scalarFlags: readonly ScalarFlag[] = [
   ...rolloutFlags('rollback', 'RollbackConfig', ['pause', 'continue']),
   {
     flags: '--log-driver <driver>',
-    description: 'log driver of its containers',
+    description: 'logging driver for the service',
     // The options of another driver would keep the containers from starting.
     apply: (spec, value) => (value === '' ? spec : withTask(spec, { LogDriver: { Name: value } })),
   },
   {
     flags: '--endpoint-mode <mode>',
-    description: 'vip or dnsrr (default vip)',
+    description: 'endpoint mode: vip or dnsrr (default vip)',
     apply: (spec, value, what) => ({
       ...spec,
       EndpointSpec: {
@@ -358,17 +362,17 @@ export const scalarFlags: readonly ScalarFlag[] = [
 export const switchFlags: readonly SwitchFlag[] = [
   {
     flags: '-t, --tty',
-    description: 'allocate a terminal',
+    description: 'allocate a pseudo-TTY',
     apply: (spec, on) => withContainer(spec, { TTY: on }),
   },
   {
     flags: '--read-only',
-    description: 'make its root file system read-only',
+    description: 'mount the container’s root filesystem as read-only',
     apply: (spec, on) => withContainer(spec, { ReadOnly: on }),
   },
   {
     flags: '--init',
-    description: 'run an init process in it, which reaps ended processes',
+    description: 'run an init in each container to forward signals and reap processes',
     apply: (spec, on) => withContainer(spec, { Init: on }),
   },
   {

@@ -110,7 +110,7 @@ const labelFlags: ListFlag[] = [
     name: 'env',
     short: '-e',
     argument: '<key=value>',
-    description: 'environment variable',
+    description: 'environment variables',
     removes: 'key',
     add: (spec, values) => {
       const entries = values.map((value) => envEntry(value, process.env));
@@ -125,7 +125,7 @@ const labelFlags: ListFlag[] = [
     name: 'label',
     short: '-l',
     argument: '<key=value>',
-    description: 'label of the service',
+    description: 'service labels',
     removes: 'key',
     add: (spec, values) => ({ ...spec, Labels: { ...spec.Labels, ...parseNamed(values, '--label') } }),
     remove: (spec, keys) => ({ ...spec, Labels: without(spec.Labels, keys) }),
@@ -133,7 +133,7 @@ const labelFlags: ListFlag[] = [
   {
     name: 'container-label',
     argument: '<key=value>',
-    description: 'label of its containers',
+    description: 'container labels',
     removes: 'key',
     add: (spec, values) =>
       withContainer(spec, {
@@ -145,7 +145,7 @@ const labelFlags: ListFlag[] = [
   {
     name: 'sysctl',
     argument: '<key=value>',
-    description: 'kernel parameter of its containers',
+    description: 'sysctl options',
     removes: 'key',
     add: (spec, values) =>
       withContainer(spec, {
@@ -174,7 +174,7 @@ const placementFlags: ListFlag[] = [
   {
     name: 'constraint',
     argument: '<constraint>',
-    description: 'where it may run, e.g. node.labels.disk==ssd',
+    description: 'placement constraints, e.g. node.labels.disk==ssd',
     removes: 'constraint',
     add: (spec, values) =>
       withPlacement(spec, {
@@ -192,7 +192,7 @@ const placementFlags: ListFlag[] = [
   {
     name: 'placement-pref',
     argument: '<preference>',
-    description: 'how to spread it, e.g. spread=node.labels.zone',
+    description: 'placement preferences, e.g. spread=node.labels.zone',
     removes: 'preference',
     add: (spec, values) =>
       withPlacement(spec, {
@@ -212,7 +212,7 @@ const placementFlags: ListFlag[] = [
   {
     name: 'generic-resource',
     argument: '<resource>',
-    description: 'generic resource to reserve, e.g. gpu=2',
+    description: 'user-defined resources to reserve, e.g. gpu=2',
     removes: 'resource',
     add: (spec, values) =>
       withReservations(spec, {
@@ -254,7 +254,7 @@ const attachmentFlags: ListFlag[] = [
     name: 'publish',
     short: '-p',
     argument: '<port>',
-    description: 'publish a port, e.g. mode=host,target=80,published=8080',
+    description: 'published ports, e.g. mode=host,target=80,published=8080',
     removes: 'target port',
     add: (spec, values) => ({
       ...spec,
@@ -272,7 +272,7 @@ const attachmentFlags: ListFlag[] = [
   {
     name: 'mount',
     argument: '<mount>',
-    description: 'e.g. type=volume,source=data,target=/data',
+    description: 'filesystem mounts, e.g. type=volume,source=data,target=/data',
     removes: 'target path',
     add: (spec, values) =>
       withContainer(spec, {
@@ -312,7 +312,7 @@ const containerListFlags: ListFlag[] = [
   {
     name: 'host',
     argument: '<name:address>',
-    description: 'line of /etc/hosts',
+    description: 'custom host-to-IP mappings (host:ip)',
     removes: 'name[:address]',
     // Of several lines for a name the first counts, so present ones keep their places.
     add: (spec, values) =>
@@ -325,24 +325,24 @@ const containerListFlags: ListFlag[] = [
   dnsFlag(
     'dns',
     'address',
-    'DNS server',
+    'custom DNS servers',
     'Nameservers',
     parseNameserver,
     (value) => normalAddress(value.trim()) ?? value,
   ),
-  dnsFlag('dns-option', 'option', 'option of the DNS resolver', 'Options'),
-  dnsFlag('dns-search', 'domain', 'DNS search domain', 'Search', parseSearchDomain, (value) =>
+  dnsFlag('dns-option', 'option', 'DNS options', 'Options'),
+  dnsFlag('dns-search', 'domain', 'custom DNS search domains', 'Search', parseSearchDomain, (value) =>
     value.trim().replace(/(?<=.)\.$/, ''),
   ),
   textList(
-    { name: 'group', argument: '<group>', description: 'additional group of the process', removes: 'group' },
+    { name: 'group', argument: '<group>', description: 'supplementary user groups', removes: 'group' },
     (container) => container.Groups,
     (_container, Groups) => ({ Groups }),
   ),
   {
     name: 'ulimit',
     argument: '<name=soft:hard>',
-    description: 'limit of its processes, e.g. nofile=1024:2048',
+    description: 'ulimit options, e.g. nofile=1024:2048',
     removes: 'name',
     add: (spec, values) =>
       withContainer(spec, {

@@ -21,22 +21,22 @@ export const optionFlags: readonly ScalarFlag[] = [
   labelFlag(
     '--rotate <how>',
     rotateLabel,
-    'what a new version of a config or secret does: restart, signal:SIGHUP or none (default restart)',
+    'action when a config or secret is updated: restart, signal:SIGHUP or none (default restart)',
   ),
   labelFlag(
     '--drain <order>',
     'shoal.drain',
-    'how its tasks leave a drained node: start-first, stop-first or at-once (default: as its updates go)',
+    'how tasks leave a drained node: start-first, stop-first or at-once (default: the update order)',
   ),
   labelFlag(
     '--rollout-share <percent>',
     'shoal.rollout.share',
-    'share of new connections for tasks of the new version during an update, such as 10%',
+    'percentage of new connections sent to updated tasks during an update, such as 10%',
   ),
   labelFlag(
     '--rebalance <how>',
     'shoal.rebalance',
-    'move tasks to nodes with less load automatically: on, off, or how many at a time (default off)',
+    'move tasks to less loaded nodes automatically: on, off, or a number of tasks at a time (default off)',
   ),
   labelFlag(
     '--partition <policy>',
@@ -46,79 +46,75 @@ export const optionFlags: readonly ScalarFlag[] = [
   labelFlag(
     '--stop-on-isolation <how>',
     isolationLabel,
-    'whether a node that is cut off stops its tasks before replacements start: true, after:30s or false (default false)',
+    'stop tasks on an isolated node before their replacements start: true, after:30s or false (default false)',
   ),
-  labelFlag(
-    '--cron <schedule>',
-    'shoal.cron',
-    "when a job runs: cron's five fields, or six with seconds first",
-  ),
+  labelFlag('--cron <schedule>', 'shoal.cron', 'job schedule: five cron fields, or six with seconds first'),
   labelFlag('--cron-timezone <name>', 'shoal.cron.timezone', 'time zone of the schedule (default UTC)'),
   labelFlag(
     '--cron-overlap <policy>',
     'shoal.cron.overlap',
-    'what to do when the previous run has not ended: forbid (skip the run), replace or allow (default forbid)',
+    'action if the previous run is still active: forbid (skip the run), replace or allow (default forbid)',
   ),
   labelFlag(
     '--device <list>',
     'shoal.devices',
-    'devices of the host, separated by commas: /dev/NAME[:/dev/NAME[:rwm]]',
+    'host devices to add, separated by commas: /dev/NAME[:/dev/NAME[:rwm]]',
   ),
   labelFlag(
     '--gpu <resource>',
     'shoal.gpu',
-    'generic resource that stands for GPUs: its containers get the ones that it reserves',
+    'generic resource that represents GPUs; containers get the GPUs that their task reserves',
   ),
   labelFlag(
     '--volume-sticky <true|false>',
     'shoal.volume.sticky',
-    'keep each slot on the node that it ran on, which has its volumes',
+    'keep each replica on the node that has its volumes',
   ),
   labelFlag(
     '--autoscale-max <count>',
     'shoal.autoscale.max',
-    'scale it automatically, to at most this many tasks',
+    'enable autoscaling, with this maximum number of tasks',
   ),
   labelFlag(
     '--autoscale-min <count>',
     'shoal.autoscale.min',
-    'minimum number of tasks with automatic scaling (default 1)',
+    'minimum number of tasks for autoscaling (default 1)',
   ),
   labelFlag(
     '--autoscale-metric <metric>',
     'shoal.autoscale.metric',
-    'metric that it is scaled by: cpu, memory or prometheus:NAME (default cpu)',
+    'metric to scale by: cpu, memory or prometheus:NAME (default cpu)',
   ),
   labelFlag(
     '--autoscale-target <amount>',
     'shoal.autoscale.target',
-    'target of the metric for each task: 70% of its reservation (cpu, memory), 200m (memory), 25 (prometheus)',
+    'target value per task: 70% of its reservation (cpu, memory), 200m (memory), 25 (prometheus)',
   ),
   labelFlag(
     '--autoscale-up-window <duration>',
     'shoal.autoscale.up-window',
-    'how long the metric must ask for more tasks first (default 0s)',
+    'how long the metric must stay high before scaling up (default 0s)',
   ),
   labelFlag(
     '--autoscale-down-window <duration>',
     'shoal.autoscale.down-window',
-    'how long the metric must ask for fewer tasks first (default 5m)',
+    'how long the metric must stay low before scaling down (default 5m)',
   ),
   labelFlag(
     '--autoscale-cooldown <duration>',
     'shoal.autoscale.cooldown',
-    'minimum time between two changes (default 30s)',
+    'minimum time between scaling steps (default 30s)',
   ),
   labelFlag(
     '--autoscale-source <service>',
     'shoal.autoscale.source',
     'service whose tasks serve the metric, such as a queue; their values are added up',
   ),
-  labelFlag('--autoscale-port <port>', 'shoal.autoscale.port', 'port at which a task serves its metrics'),
+  labelFlag('--autoscale-port <port>', 'shoal.autoscale.port', 'port on which tasks serve metrics'),
   labelFlag(
     '--autoscale-path <path>',
     'shoal.autoscale.path',
-    'path at which a task serves its metrics (default /metrics)',
+    'path on which tasks serve metrics (default /metrics)',
   ),
   labelFlag('--shm-size <size>', 'shoal.shm-size', 'size of /dev/shm, such as 64m'),
   labelFlag(
@@ -131,12 +127,12 @@ export const optionFlags: readonly ScalarFlag[] = [
   labelFlag(
     '--privileged <true|false>',
     'shoal.privileged',
-    'give it full access to the host, if the cluster allows that',
+    'give extended privileges to the containers, if the cluster allows it',
   ),
   labelFlag(
     '--docker-socket <cluster|engine>',
     dockerSocketLabel,
-    'what answers on a mounted Docker socket: the cluster and the engine, or the engine alone (default cluster)',
+    'API served on a mounted Docker socket: cluster (includes the engine API) or engine (default cluster)',
   ),
   labelFlag(
     '--cron-history <count>',

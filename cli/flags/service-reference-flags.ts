@@ -43,7 +43,7 @@ export const referenceFlags: readonly ListFlag[] = [
   {
     name: 'secret',
     argument: '<secret>',
-    description: 'give it a secret: name, or source=NAME,target=FILE,mode=0440',
+    description: 'secrets, given as NAME or source=NAME,target=FILE,mode=0440',
     removes: 'secret',
     add: async (spec, values, client) => {
       const found = await Promise.all(values.map((value) => findFile(client(), 'secret', value)));
@@ -64,7 +64,7 @@ export const referenceFlags: readonly ListFlag[] = [
   {
     name: 'config',
     argument: '<config>',
-    description: 'give it a config: name, or source=NAME,target=PATH,mode=0440',
+    description: 'configs, given as NAME or source=NAME,target=PATH,mode=0440',
     removes: 'config',
     add: async (spec, values, client) => {
       const found = await Promise.all(values.map((value) => findFile(client(), 'config', value)));
@@ -85,7 +85,7 @@ export const referenceFlags: readonly ListFlag[] = [
   {
     name: 'network',
     argument: '<network>',
-    description: 'attach to a network: name, or name=NAME,alias=ALIAS',
+    description: 'network attachments, given as NAME or name=NAME,alias=ALIAS',
     removes: 'network',
     add: async (spec, values, client) => {
       values.forEach(noteIgnored);

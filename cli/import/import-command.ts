@@ -22,21 +22,19 @@ interface ImportFlags {
 export function addImportCommand(program: Command, context: Context): void {
   program
     .command('import')
-    .description(
-      'create the stacks, services, networks and configs of a running Docker Swarm in this cluster',
-    )
-    .requiredOption('--from <host>', 'a manager of that Swarm: unix:///PATH or tcp://HOST:PORT')
+    .description('import stacks, services, networks and configs from a running Docker Swarm')
+    .requiredOption('--from <host>', 'Swarm manager to read from: unix:///PATH or tcp://HOST:PORT')
     .option(
       '--from-cert-path <folder>',
-      'use TLS for tcp://, with ca.pem, cert.pem and key.pem of this directory',
+      'use TLS for tcp://, with ca.pem, cert.pem and key.pem from this directory',
     )
     .option(
       '--secret <name=file>',
-      'file with the content of a secret, which a Swarm never returns; can be repeated',
+      'file with a secret’s content, which cannot be read from Swarm; can be repeated',
       collect,
     )
     .option('--keep-subnets', 'keep the subnets of networks instead of assigning new ones')
-    .option('--dry-run', 'only print what would be done')
+    .option('--dry-run', 'show what would be imported, without changing anything')
     .action((flags: ImportFlags) => run(context, flags));
 }
 

@@ -13,8 +13,10 @@ export interface InspectFlags {
 
 /** Adds -f/--format, and --pretty for objects that have a readable form. */
 export function inspectOptions(command: Command, withPretty: boolean): Command {
-  command.option('-f, --format <format>', 'json, or a Go template such as "{{.Spec.Name}}"');
-  return withPretty ? command.option('--pretty', 'print in a readable form') : command;
+  command.option('-f, --format <format>', 'output format: json, or a Go template such as "{{.Spec.Name}}"');
+  return withPretty
+    ? command.option('--pretty', 'print the information in a human-friendly format')
+    : command;
 }
 
 /** Objects of one kind for `inspect`. */

@@ -32,9 +32,9 @@ export interface TaskListFlags extends ListOptions {
 /** Adds the options that lists of tasks have. */
 export function taskListOptions(command: Command): Command {
   return listOptions(command)
-    .option('-f, --filter <filter>', 'id, name, node or desired-state: key=value', collect)
-    .option('--no-trunc', 'do not shorten ids and errors')
-    .option('--no-resolve', 'print ids instead of names');
+    .option('-f, --filter <filter>', 'filter by id, name, node or desired-state (key=value)', collect)
+    .option('--no-trunc', 'do not truncate output')
+    .option('--no-resolve', 'do not map IDs to names');
 }
 
 interface Row {

@@ -13,14 +13,14 @@ type Flags = { tail: string } & Partial<
 export function addAudit(program: Command, context: Context): void {
   program
     .command('audit')
-    .description('print who changed what, and what was refused')
-    .option('--since <time>', 'only records after a time, or of the last duration (e.g. 2h)')
-    .option('--until <time>', 'only records before a time, or older than a duration')
-    .option('--user <name>', 'only those of a user, e.g. ci or "uid 0"')
-    .option('--object <text>', 'only those about objects with this text in their kind or name')
-    .addOption(new Option('--result <result>', 'only those with this result').choices(auditResults))
-    .option('-n, --tail <number>', 'how many of the last records, or all', '50')
-    .option('--format <format>', 'json, or a Go template such as "{{.User}} {{.Request}}"')
+    .description('show the audit log: who changed what, and which requests were denied')
+    .option('--since <time>', 'show records since a timestamp or relative time (e.g. 2h)')
+    .option('--until <time>', 'show records before a timestamp or relative time')
+    .option('--user <name>', 'filter by user, e.g. ci or "uid 0"')
+    .option('--object <text>', 'filter by text in the kind or name of the object')
+    .addOption(new Option('--result <result>', 'filter by result').choices(auditResults))
+    .option('-n, --tail <number>', 'number of most recent records to show, or all', '50')
+    .option('--format <format>', 'output format: json, or a Go template such as "{{.User}}"')
     .action(async ({ since, until, user, object, result, tail, format }: Flags) => {
       const nowMs = context.clock.now();
       const records = await context.client().get<AuditRecord[]>('/audit', {

@@ -26,17 +26,17 @@ type UpdateFlags = { role?: UserRole; allStacks?: boolean } & Partial<
 >;
 
 const grantHelp = [...hostGrants, ...sharedKinds.map((kind) => `${kind}:NAME`)].join(', ');
-const roleOption = () => new Option('--role <role>', 'what the user may do').choices(userRoles);
+const roleOption = () => new Option('--role <role>', 'role of the user').choices(userRoles);
 const pathOf = (name: string, verb: string) => `/users/${encodeURIComponent(name)}/${verb}`;
 
 export function addUserCommands(program: Command, context: Context): void {
-  const user = program.command('user').description('manage users and their rights');
+  const user = program.command('user').description('manage users and their permissions');
   certificateOptions(
     user.command('create').description('create a user, and a file for "docker context import"'),
   )
     .addOption(roleOption().makeOptionMandatory())
     .option('--stack <name...>', 'limit the user to these stacks (default: all)')
-    .option('--grant <grant>', `also allow the role deploy: ${grantHelp}`, collect)
+    .option('--grant <grant>', `extra permission for the deploy role: ${grantHelp}`, collect)
     .action(
       (Name: string, flags: CertificateFlags & { role: UserRole; stack?: string[]; grant?: string[] }) => {
         const rights = { Name, Role: flags.role, Stacks: flags.stack, Grants: flags.grant };
@@ -44,18 +44,20 @@ export function addUserCommands(program: Command, context: Context): void {
       },
     );
   certificateOptions(
-    user.command('renew').description('issue a new certificate; the old one stops working'),
+    user.command('renew').description('issue a new certificate and revoke the old certificate'),
   ).action((name: string, flags: CertificateFlags) =>
     issue(name, flags, (body) => context.client().post(pathOf(name, 'renew'), body)),
   );
   user
     .command('update')
-    .description("change a user's rights; the certificate stays")
+    .description("update a user's permissions; the certificate stays valid")
     .argument('<name>')
     .addOption(roleOption())
-    .option('--stack-add <name>', 'add a stack; a user with all stacks is limited to it', collect)
+    .option('--stack-add <name>', 'add a stack; a user who had all stacks then has only this stack', collect)
     .option('--stack-rm <name>', 'remove a stack', collect)
-    .addOption(new Option('--all-stacks', 'end the limit to stacks').conflicts(['stackAdd', 'stackRm']))
+    .addOption(
+      new Option('--all-stacks', 'give the user access to all stacks').conflicts(['stackAdd', 'stackRm']),
+    )
     .option('--grant-add <grant>', grantHelp, collect)
     .option('--grant-rm <grant>', 'remove a grant', collect)
     .action((name: string, flags: UpdateFlags) => update(context, name, flags));
@@ -72,10 +74,7 @@ export function addUserCommands(program: Command, context: Context): void {
 function certificateOptions(command: Command): Command {
   return command
     .argument('<name>')
-    .option(
-      '--endpoint <host:port>',
-      'where the user reaches a manager (default: as before, or this manager)',
-    )
+    .option('--endpoint <host:port>', 'manager address for the user (default: unchanged, or this manager)')
     .option('--expiry <duration>', 'how long the certificate is valid', '8760h')
     .option('-o, --output <file>', 'file to write (default: NAME.dockercontext)')
     .option('--browser <file>', 'also write the certificate for a browser (PKCS #12)');

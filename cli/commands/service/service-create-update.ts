@@ -42,14 +42,11 @@ function addSharedFlags(command: Command): Command {
   // Commander's default is true; without one, an explicit --no-healthcheck=false is told from no flag.
   command.setOptionValue('healthcheck', undefined);
   command
-    .option('--log-opt <key=value>', 'option of the log driver', collect)
-    .option('--cap-add <capability>', 'Linux capability to add', collect)
-    .option('--cap-drop <capability>', 'Linux capability to drop', collect)
+    .option('--log-opt <key=value>', 'logging driver options', collect)
+    .option('--cap-add <capability>', 'add Linux capabilities', collect)
+    .option('--cap-drop <capability>', 'drop Linux capabilities', collect)
     .option('--no-resolve-image', 'has no effect: Shoal never changes the name of an image')
-    .option(
-      '--with-registry-auth',
-      'send the credentials of `docker login` to the nodes, which pull the image with them',
-    );
+    .option('--with-registry-auth', 'send registry authentication details from `docker login` to the nodes');
   refuseFlags(command, refusedFlags);
   return waitOptions(command);
 }
@@ -108,13 +105,13 @@ function list(flags: ServiceFlags, name: string): readonly string[] {
 export function addCreate(service: Command, context: Context): void {
   const command = service
     .command('create')
-    .description('run a new service')
+    .description('create a new service')
     .argument('<image>')
-    .argument('[args...]', 'arguments of the container')
+    .argument('[args...]', 'command and arguments for the container')
     .passThroughOptions()
-    .option('--name <name>', 'its name (default: a generated one)')
-    .option('--mode <mode>', `one of ${serviceModes.join(', ')}`, 'replicated')
-    .option('--env-file <path>', 'file of environment variables', collect);
+    .option('--name <name>', 'service name (default: a generated name)')
+    .option('--mode <mode>', `service mode: ${serviceModes.join(', ')}`, 'replicated')
+    .option('--env-file <path>', 'read in a file of environment variables', collect);
   for (const flag of listFlags) {
     const short = flag.short ? `${flag.short}, ` : '';
     command.option(`${short}--${flag.name} ${flag.argument}`, flag.description, collect);
@@ -180,16 +177,17 @@ export async function createSpec(
 export function addUpdate(service: Command, context: Context): void {
   const command = service
     .command('update')
-    .description('change a service')
+    .description('update a service')
     .argument('<service>')
-    .option('--image <image>', 'image of its containers')
-    .option('--args <command>', 'arguments of its containers')
-    .option('--force', 'replace its tasks even if nothing changed')
-    .option('--rollback', 'go back to the previous spec')
-    .option('--dry-run', 'only print what it would do: differences, restarts and new nodes of tasks');
+    .option('--image <image>', 'service image tag')
+    .option('--args <command>', 'service command arguments')
+    .option('--force', 'force update even if no changes require it')
+    .option('--rollback', 'roll back to the previous specification')
+    .option('--dry-run', 'show the changes, restarts and task moves without applying them');
   for (const flag of listFlags) {
-    command.option(`--${flag.name}-add ${flag.argument}`, `add or change: ${flag.description}`, collect);
-    command.option(`--${flag.name}-rm <${flag.removes.replaceAll(' ', '-')}>`, 'remove', collect);
+    command.option(`--${flag.name}-add ${flag.argument}`, `add or update ${flag.description}`, collect);
+    const removed = flag.removes.replaceAll(' ', '-');
+    command.option(`--${flag.name}-rm <${removed}>`, `remove ${flag.description.split(',')[0]}`, collect);
   }
   addSharedFlags(command).action(async (name: string, flags: ServiceFlags) => {
     if (flags.rollback) requireAlone(command, flags);

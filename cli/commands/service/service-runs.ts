@@ -26,7 +26,7 @@ export function addRuns(service: Command, context: Context): void {
   listOptions(
     service
       .command('runs')
-      .description("print a job's schedule, its next run and the history of its runs")
+      .description("show a job's schedule, next run and past runs")
       .argument('<service>'),
   ).action(async (name: string, flags: ListOptions) => {
     const path = `/services/${encodeURIComponent(name)}/runs`;

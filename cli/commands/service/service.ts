@@ -113,21 +113,21 @@ export async function fetchServices(
 
 function addList(service: Command, context: Context): void {
   listOptions(service.command('ls').alias('list').description('list services'))
-    .option('-f, --filter <filter>', 'id, name, label or mode: key=value', collect)
+    .option('-f, --filter <filter>', 'filter by id, name, label or mode (key=value)', collect)
     .action(async (flags: ListOptions & { filter?: string[] }) => {
       printList(await fetchServices(context, flags.filter), serviceColumns, (row) => row.ID, flags);
     });
 }
 
 function addTasks(service: Command, context: Context): void {
-  taskListOptions(service.command('ps').description("list services' tasks").argument('<service...>')).action(
-    async (names: string[], flags: TaskListFlags) => {
-      const found = await Promise.all(names.map((name) => context.client().get<Service>(servicePath(name))));
-      // As in docker, of these lists only this one has full ids in every form of --quiet.
-      const shown = flags.quiet ? { ...flags, trunc: false } : flags;
-      await listTasks(context, { service: found.map((one) => one.ID) }, shown);
-    },
-  );
+  taskListOptions(
+    service.command('ps').description('list the tasks of one or more services').argument('<service...>'),
+  ).action(async (names: string[], flags: TaskListFlags) => {
+    const found = await Promise.all(names.map((name) => context.client().get<Service>(servicePath(name))));
+    // As in docker, of these lists only this one has full ids in every form of --quiet.
+    const shown = flags.quiet ? { ...flags, trunc: false } : flags;
+    await listTasks(context, { service: found.map((one) => one.ID) }, shown);
+  });
 }
 
 async function networkNames(context: Context): Promise<Map<string, string>> {
@@ -136,7 +136,10 @@ async function networkNames(context: Context): Promise<Map<string, string>> {
 }
 
 function addInspect(service: Command, context: Context): void {
-  const command = service.command('inspect').description('print services in full').argument('<service...>');
+  const command = service
+    .command('inspect')
+    .description('display detailed information on one or more services')
+    .argument('<service...>');
   inspectOptions(command, true).action((names: string[], flags: InspectFlags) => {
     const query = { insertDefaults: 'true' };
     const now = context.clock.now();
@@ -152,9 +155,9 @@ function addInspect(service: Command, context: Context): void {
 function addScale(service: Command, context: Context): void {
   service
     .command('scale')
-    .description('set the number of replicas of services')
+    .description('scale one or more replicated services')
     .argument('<service=replicas...>')
-    .option('-d, --detach', 'do not wait until the services have converged')
+    .option('-d, --detach', 'exit immediately instead of waiting for the services to converge')
     .action(async (pairs: string[], flags: WaitFlags) => {
       const wanted = pairs.map(parseScale);
       const changed: Service[] = [];
@@ -201,9 +204,9 @@ function addRollback(service: Command, context: Context): void {
   waitOptions(
     service
       .command('rollback')
-      .description("return to a service's previous spec")
+      .description("revert changes to a service's configuration")
       .argument('<service>')
-      .option('--to <number>', 'the revision to return to, as `service history` shows it'),
+      .option('--to <number>', 'revision to roll back to (see `service history`)'),
   ).action(async (name: string, flags: WaitFlags & { readonly to?: string }) => {
     if (flags.to !== undefined) {
       const id = await rollBackTo(context, name, flags.to);

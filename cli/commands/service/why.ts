@@ -26,7 +26,7 @@ const columns: readonly Column<Moment>[] = [
 
 /** Adds `task` with its verb. */
 export function addTaskCommands(program: Command, context: Context): void {
-  const task = program.command('task').description('explain tasks and run commands in them');
+  const task = program.command('task').description('diagnose tasks and run commands in them');
   whyOptions(task.command('why').description('explain the state of a task').argument('<task>')).action(
     async (id: string, flags: WhyFlags) => {
       const why = await context.client().get<TaskWhy>(`/tasks/${encodeURIComponent(id)}/why`);
@@ -59,8 +59,8 @@ type WhyFlags = Pick<ListOptions, 'format'> & { readonly tail: number };
 
 function whyOptions(command: Command): Command {
   return command
-    .option('-n, --tail <count>', 'how many of the latest events to print, or all', parseTail, 20)
-    .option('--format <format>', 'json, for programs');
+    .option('-n, --tail <count>', 'number of most recent events to show, or all', parseTail, 20)
+    .option('--format <format>', 'output format: json');
 }
 
 function parseTail(text: string): number {

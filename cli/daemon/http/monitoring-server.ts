@@ -40,7 +40,7 @@ export function serveMonitoring(address: string, daemon: Monitored, log: Log): S
         return;
       }
       default:
-        respond(404, 'there are /metrics, /health and /ready');
+        respond(404, 'available paths: /metrics, /health and /ready');
     }
   });
   server.on('error', (error) => log.error({ address }, `metrics are not served: ${messageOf(error)}`));
@@ -53,7 +53,7 @@ export function serveMonitoring(address: string, daemon: Monitored, log: Log): S
 function addProcessMetrics(registry: Registry): void {
   new Counter({
     name: 'process_cpu_seconds_total',
-    help: 'Processor time of the daemon',
+    help: 'CPU time used by the daemon',
     registers: [registry],
     collect() {
       const { user, system } = process.cpuUsage();
@@ -63,7 +63,7 @@ function addProcessMetrics(registry: Registry): void {
   });
   new Gauge({
     name: 'process_resident_memory_bytes',
-    help: 'Memory of the daemon',
+    help: 'Memory used by the daemon',
     registers: [registry],
     collect() {
       this.set(process.memoryUsage.rss());
@@ -71,7 +71,7 @@ function addProcessMetrics(registry: Registry): void {
   });
   const version = new Gauge({
     name: 'shoal_build_info',
-    help: 'The version of the daemon and of its Node',
+    help: 'Versions of the daemon and of Node.js',
     labelNames: ['version', 'node'],
     registers: [registry],
   });
