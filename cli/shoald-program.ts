@@ -3,7 +3,7 @@
  * standard error. It reads its flags, creates the adapters to the machine and passes them to the daemon; it
  * holds no state of its own.
  */
-import { accessSync, constants, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { accessSync, constants, mkdirSync, writeFileSync } from 'node:fs';
 import type { Server } from 'node:http';
 import type { Socket } from 'node:net';
 import { hostname } from 'node:os';
@@ -19,6 +19,7 @@ import { type Api, type ApiOptions, createApi } from '../manager/api/server.ts';
 import { gossipPort } from '../proto/options/ports.ts';
 import { leadsToRoots, readCertificates } from '../proto/pki/certificate.ts';
 import { messageOf, ShoalError } from '../proto/runtime/errors.ts';
+import { readRebuildableJsonFile } from '../proto/runtime/json-file.ts';
 import { delay, type Log } from '../proto/runtime/runtime.ts';
 import { openAuditOutput } from './daemon/audit/audit-output.ts';
 import { localClientName } from './daemon/audit/local-client.ts';
@@ -42,13 +43,14 @@ import { UsageError } from './usage-error.ts';
 /** How long the daemon waits for requests in progress when it stops: building an image takes minutes. */
 const finishTimeoutMs = 2_000;
 
-function engineOf(address: string, dataDir: string, log: Log): Engine {
-  if (address === 'simulated') return simulatedEngine(join(dataDir, 'simulated-engine.json'));
+async function engineOf(address: string, dataDir: string, log: Log): Promise<Engine> {
+  if (address === 'simulated') return simulatedEngine(join(dataDir, 'simulated-engine.json'), log);
   return new DockerEngine({ address, clock: realClock, random: realRandom, log });
 }
 
 /** A file keeps its containers while this process restarts, as a real engine would. All daemons of a machine share its id. */
-function simulatedEngine(path: string): Engine {
+async function simulatedEngine(path: string, log: Log): Promise<Engine> {
+  const saved = await readRebuildableJsonFile<object>(path, log, 'the simulated containers are lost');
   return new SimulatedEngine({
     clock: realClock,
     random: realRandom,
@@ -56,7 +58,7 @@ function simulatedEngine(path: string): Engine {
     hostname: hostname(),
     startMs: [150, 400],
     stopMs: [50, 200],
-    from: existsSync(path) ? readFileSync(path, 'utf8') : undefined,
+    from: saved && JSON.stringify(saved),
     remember: (memory) => writeFileSync(path, memory, { mode: 0o600 }),
   });
 }
@@ -136,7 +138,7 @@ async function run(flags: Flags): Promise<void> {
     gossipAddress: flags.gossipAddr && withPort(flags.gossipAddr, '--gossip-addr', gossipPort),
     hostname: flags.name ?? hostname,
     genericResources: genericResourcesOf(flags),
-    engine: engineOf(flags.engine, dataDir, log),
+    engine: await engineOf(flags.engine, dataDir, log),
     hostNetwork,
     ...(enginePath !== undefined && { dockerSocket: { program: relayProgram, enginePath } }),
     clock: realClock,

@@ -8,15 +8,17 @@
  * unencrypted or, with autolock, encrypted under the unlock key (PKCS#8, which `openssl pkey` reads as well).
  */
 import { createPrivateKey } from 'node:crypto';
-import { mkdir, open, readFile, rename, rm } from 'node:fs/promises';
+import { mkdir, readFile, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fitsKey, type IdentityPem, readNodeCertificate } from '../../proto/pki/certificate.ts';
 import { formatUnlockKey, lockedMessage, parseUnlockKey } from '../../proto/pki/credentials.ts';
+import { flushDirectory, replaceFile } from '../../proto/runtime/durable-file.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 
-const secretMode = 0o600;
 const publicMode = 0o644;
 const directoryMode = 0o700;
+const remedy =
+  'restore it from a copy and restart shoald, or run `shoal swarm leave --force` and join again (on the only manager: `shoal backup restore`)';
 
 const names = {
   certificate: 'swarm-node.crt',
@@ -45,20 +47,20 @@ export class CertificateFiles {
   }
 
   /**
-   * The stored identity; undefined when the node has no certificate yet. Throws `corrupted` when the roots or
-   * the key for the certificate are missing, and 'locked' (details.nodeId) when the key is sealed under
+   * The stored identity; undefined when the node has no certificate yet. Throws `corrupted` when a file is
+   * damaged or missing, and 'locked' (details.nodeId) when the key is sealed under
    * another unlock key than `unlockKey`; details.reason is 'wrong-key' when one was given.
    */
   async read(unlockKey?: string): Promise<StoredIdentity | undefined> {
-    const certificatePem = await this.#text(names.certificate);
+    const certificatePem = await this.#certificates(names.certificate);
     if (certificatePem === undefined) return undefined;
-    const rootsPem = await this.#text(names.roots);
+    const rootsPem = await this.#certificates(names.roots);
     const key = await this.#matchingKey(certificatePem, unlockKey);
     if (rootsPem === undefined || key === undefined) {
       const missing = rootsPem === undefined ? names.roots : `${names.key} that matches ${names.certificate}`;
       throw new ShoalError(
         'corrupted',
-        `${this.#directory} contains the certificate of a node but no ${missing}: restore it from a backup, or run \`shoal swarm leave --force\` and join again`,
+        `${this.#directory} contains the certificate of a node but no ${missing}: ${remedy}`,
       );
     }
     return { identity: { certificatePem, keyPem: key.keyPem, rootsPem }, sealedUnder: key.sealedUnder };
@@ -68,20 +70,20 @@ export class CertificateFiles {
   async write(identity: IdentityPem, unlockKey?: string): Promise<void> {
     await mkdir(this.#directory, { recursive: true, mode: directoryMode });
     await this.writeNextKey(identity.keyPem, unlockKey);
-    await this.#replace(names.roots, identity.rootsPem, publicMode);
-    await this.#replace(names.certificate, identity.certificatePem, publicMode);
+    await this.writeRoots(identity.rootsPem);
+    await replaceFile(this.#path(names.certificate), identity.certificatePem, { mode: publicMode });
     await this.finishKey();
   }
 
   /** Replaces only the trusted roots. */
   async writeRoots(rootsPem: string): Promise<void> {
-    await this.#replace(names.roots, rootsPem, publicMode);
+    await replaceFile(this.#path(names.roots), rootsPem, { mode: publicMode });
   }
 
   /** Removes all files; the certificate first, because the others are ignored without it. */
   async clear(): Promise<void> {
     for (const name of [names.certificate, names.nextKey, names.key, names.roots]) {
-      await rm(join(this.#directory, name), { force: true });
+      await rm(this.#path(name), { force: true });
     }
   }
 
@@ -91,18 +93,16 @@ export class CertificateFiles {
    * key it is given.
    */
   async writeNextKey(keyPem: string, unlockKey?: string): Promise<void> {
-    await this.#replace(
-      names.nextKey,
-      unlockKey === undefined ? keyPem : sealed(keyPem, unlockKey),
-      secretMode,
-    );
+    const text = unlockKey === undefined ? keyPem : sealed(keyPem, unlockKey);
+    await replaceFile(this.#path(names.nextKey), text);
   }
 
   async #matchingKey(certificatePem: string, unlockKey: string | undefined): Promise<StoredKey | undefined> {
     let isLocked = false;
     for (const name of [names.key, names.nextKey]) {
       const text = await this.#text(name);
-      if (text === undefined) continue;
+      // A sealed key that is cut off must not look like a wrong unlock key.
+      if (text === undefined || !isComplete(text)) continue;
       const keyPem = isSealed(text) ? opened(text, unlockKey) : text;
       if (keyPem === undefined) isLocked = true;
       if (keyPem === undefined || !fitsKey(certificatePem, keyPem)) continue;
@@ -117,33 +117,32 @@ export class CertificateFiles {
 
   /** Renames the key that was written last to its final name. */
   async finishKey(): Promise<void> {
-    await rename(join(this.#directory, names.nextKey), join(this.#directory, names.key));
+    await rename(this.#path(names.nextKey), this.#path(names.key));
     await flushDirectory(this.#directory);
   }
 
   async #text(name: string): Promise<string | undefined> {
     try {
-      return await readFile(join(this.#directory, name), 'utf8');
+      return await readFile(this.#path(name), 'utf8');
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
       throw error;
     }
   }
 
-  async #replace(name: string, text: string, mode: number): Promise<void> {
-    const path = join(this.#directory, name);
-    const temporary = `${path}.tmp`;
-    await rm(temporary, { force: true });
-    const file = await open(temporary, 'wx', mode);
-    try {
-      await file.writeFile(text);
-      await file.sync();
-    } finally {
-      await file.close();
-    }
-    await rename(temporary, path);
-    await flushDirectory(this.#directory);
+  async #certificates(name: string): Promise<string | undefined> {
+    const text = await this.#text(name);
+    if (text === undefined || isComplete(text)) return text;
+    throw new ShoalError('corrupted', `${this.#path(name)} is damaged (it is incomplete): ${remedy}`);
   }
+
+  #path(name: string): string {
+    return join(this.#directory, name);
+  }
+}
+
+function isComplete(pem: string): boolean {
+  return pem.lastIndexOf('-----END ') > pem.lastIndexOf('-----BEGIN ');
 }
 
 function isSealed(keyPem: string): boolean {
@@ -171,14 +170,4 @@ function opened(sealedPem: string, unlockKey: string | undefined): string | unde
 /** The unlock key as `swarm unlock-key` prints it. Throws 'invalid-argument' for an invalid one. */
 function passphraseOf(unlockKey: string): string {
   return formatUnlockKey(parseUnlockKey(unlockKey));
-}
-
-/** Flushes a directory, so that renames in it survive a power failure. */
-async function flushDirectory(directory: string): Promise<void> {
-  const handle = await open(directory, 'r');
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
 }

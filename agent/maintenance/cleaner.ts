@@ -7,11 +7,11 @@ import { isDeepStrictEqual } from 'node:util';
 import type { CleanupItems } from '../../proto/generated/shoal/v1/CleanupItems.ts';
 import type { CleanupPolicy__Output as CleanupPolicy } from '../../proto/generated/shoal/v1/CleanupPolicy.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
+import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
 import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
 import { taskIdLabel } from '../engine/container-spec.ts';
 import type { DiskUse } from '../engine/disk-fullness.ts';
 import type { EngineStorage, StoredContainer, StoredImage } from '../engine/engine.ts';
-import { readJsonFile, writeJsonFile } from '../network/json-file.ts';
 import { Semaphore } from '../tasks/semaphore.ts';
 import { isDue, namesOf, periodMsOf, removableContainers, unusedImages } from './cleanup-rules.ts';
 
@@ -149,7 +149,12 @@ export class Cleaner {
     const warn = (error: unknown) =>
       void log.warn({ file, reason: messageOf(error) }, 'the ages of unused images could not be kept');
     if (!this.#unusedSince) {
-      const saved = await readJsonFile<{ format: number; since: UnusedSince }>(file).catch(warn);
+      const consequence = 'the ages of unused images are counted from now';
+      const saved = await readRebuildableJsonFile<{ format: number; since: UnusedSince }>(
+        file,
+        log,
+        consequence,
+      );
       if (saved?.format === 1) this.#unusedSince = saved.since;
     }
     const before = this.#unusedSince ?? {};

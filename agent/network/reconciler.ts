@@ -108,7 +108,7 @@ export class DataPlaneReconciler {
   constructor(options: ReconcilerOptions, parts: ReconcilerParts) {
     this.#options = options;
     this.#parts = parts;
-    this.#sysctlBackup = new SysctlBackup(options.folder);
+    this.#sysctlBackup = new SysctlBackup(options.folder, options.log);
     this.#staleNetworks = new StaleNetworks(options);
   }
 

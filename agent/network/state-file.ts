@@ -1,14 +1,14 @@
 /**
  * The last desired state of the data plane, kept on disk: a restarted agent uses it until a manager answers.
  * In: each state. Out: the file, written after a delay, because writing a large state would delay the change
- * that it contains.
+ * that it contains. It is not flushed, which would delay the Raft log's flushes on a manager.
  */
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { messageOf } from '../../proto/runtime/errors.ts';
+import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
 import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
 import type { DesiredDataPlane } from './desired-state.ts';
-import { readJsonFile, writeJsonFile } from './json-file.ts';
 
 const gatherMs = 500;
 
@@ -37,16 +37,9 @@ export class StateFile {
   }
 
   /** The saved state; undefined when there is none or it can't be read, which is logged. */
-  async read(): Promise<DesiredDataPlane | undefined> {
-    try {
-      return await readJsonFile<DesiredDataPlane>(this.#file);
-    } catch (error) {
-      this.#options.log.warn(
-        { reason: messageOf(error) },
-        'the saved state of the networks can’t be read and is ignored',
-      );
-      return undefined;
-    }
+  read(): Promise<DesiredDataPlane | undefined> {
+    const consequence = 'the networks are set up when a manager answers';
+    return readRebuildableJsonFile(this.#file, this.#options.log, consequence);
   }
 
   /** Saves `desired` after a short delay. */
@@ -79,7 +72,7 @@ export class StateFile {
     const state = this.#latest;
     if (state === undefined || state.revision === this.#writtenRevision) return;
     try {
-      await writeJsonFile(this.#file, state);
+      await writeJsonFile(this.#file, state, { flush: false });
       this.#writtenRevision = state.revision;
       this.#problem = undefined;
     } catch (error) {

@@ -4,14 +4,14 @@
  * atomically, so that a process that is killed leaves the old or the new one. Secrets are never stored: the
  * store does not get their contents, and registry credentials are removed.
  *
- * Nothing waits for the disk, and files are not flushed: after a power failure the containers themselves show
- * their state, and the managers send the tasks again. Only the managers' addresses are flushed, because
- * without them the node could not come back.
+ * Nothing waits for the disk. Only the managers' addresses are flushed, because without them the node could not
+ * come back. After a power failure the containers show their state, and the managers send the tasks again.
  */
-import { existsSync, readFileSync } from 'node:fs';
-import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
+import { readJsonFile, readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
 import type { Log } from '../../proto/runtime/runtime.ts';
 import { refuseNewerFormat } from '../../proto/runtime/stored-format.ts';
 import type { AgentStatus, WireTask } from '../message-conversion.ts';
@@ -54,36 +54,32 @@ export interface TaskStore {
 
 /** The format of all files in the agent's directory; absent: 1. */
 const formatFile = 'format.json';
-const managersFile = 'managers.json';
+export const managersFile = 'managers.json';
 
 /**
  * Throws 'not-supported' when a newer version wrote the files in `folder`. To be called before anything is
  * started.
  */
-export function refuseNewerTaskStore(folder: string): void {
-  const read = readJson<{ format?: unknown }>(join(folder, formatFile));
-  refuseNewerFormat(join(folder, formatFile), read?.format);
+export async function refuseNewerTaskStore(folder: string): Promise<void> {
+  const path = join(folder, formatFile);
+  refuseNewerFormat(path, (await peek<{ format?: unknown }>(path))?.format);
 }
 
 /** The managers stored in `folder`; none when there is no file or it can't be read. */
-export function storedManagers(folder: string): readonly KnownManager[] {
-  const read = readJson<KnownManager[]>(join(folder, managersFile));
+export async function storedManagers(folder: string): Promise<readonly KnownManager[]> {
+  const read = await peek<KnownManager[]>(join(folder, managersFile));
   return Array.isArray(read) ? read : [];
 }
 
 /** Stores the addresses that a node joins by. Without them it would be lost if it were killed before its first session. */
 export async function storeFirstManagers(folder: string, addresses: readonly string[]): Promise<void> {
   const managers = addresses.map((address): KnownManager => ({ nodeId: '', address, weight: 1 }));
-  await mkdir(folder, { recursive: true, mode: 0o700 });
-  await writeFile(join(folder, managersFile), JSON.stringify(managers), { mode: 0o600, flush: true });
+  await writeJsonFile(join(folder, managersFile), managers);
 }
 
-function readJson<T>(path: string): T | undefined {
-  try {
-    return existsSync(path) ? (JSON.parse(readFileSync(path, 'utf8')) as T) : undefined;
-  } catch {
-    return undefined;
-  }
+/** Reads a file without changing it. Damage is reported later, by FileTaskStore.load. */
+function peek<T>(path: string): Promise<T | undefined> {
+  return readJsonFile<T>(path, '').catch(() => undefined);
 }
 
 /** The task without registry credentials, as it may be written to a disk. */
@@ -115,7 +111,9 @@ export class FileTaskStore implements TaskStore {
 
   async load(): Promise<StoredState> {
     await mkdir(this.#tasks, { recursive: true, mode: 0o700 });
-    this.#write(join(this.#folder, formatFile), () => JSON.stringify({ format: 1 }));
+    const format = join(this.#folder, formatFile);
+    await this.#read(format, 'it is written again');
+    this.#write(format, () => JSON.stringify({ format: 1 }));
     const tasks: StoredTask[] = [];
     for (const name of (await readdir(this.#tasks)).sort()) {
       if (!name.endsWith('.json')) {
@@ -123,13 +121,16 @@ export class FileTaskStore implements TaskStore {
         await rm(join(this.#tasks, name), { force: true });
         continue;
       }
-      const entry = await this.#read<StoredTask>(join(this.#tasks, name));
+      const entry = await this.#read<StoredTask>(join(this.#tasks, name), 'the managers send the task again');
       if (entry?.task?.id !== undefined && entry.status?.state !== undefined) tasks.push(entry);
     }
-    const managers = (await this.#read<KnownManager[]>(this.#managers)) ?? [];
-    const lastContact = await this.#read<Contact>(this.#lastContactFile);
+    const managers = await this.#read<KnownManager[]>(this.#managers, 'it is rebuilt when a manager answers');
+    const lastContact = await this.#read<Contact>(
+      this.#lastContactFile,
+      'it is rebuilt when a manager answers',
+    );
     const isHeard = typeof lastContact?.atMs === 'number' && typeof lastContact.periodMs === 'number';
-    return { tasks, managers, lastContact: isHeard ? lastContact : undefined };
+    return { tasks, managers: managers ?? [], lastContact: isHeard ? lastContact : undefined };
   }
 
   put(entry: StoredTask): void {
@@ -175,28 +176,15 @@ export class FileTaskStore implements TaskStore {
       this.#queued.delete(path);
       try {
         if (content === undefined) await rm(path, { force: true });
-        else {
-          await writeFile(`${path}.new`, content(), { mode: 0o600, flush: path === this.#managers });
-          await rename(`${path}.new`, path);
-        }
+        else await replaceFile(path, content(), { flush: path === this.#managers });
       } catch (error) {
         this.#log.error({ path, reason: messageOf(error) }, 'a file of the task store could not be written');
       }
     }
   }
 
-  async #read<T>(path: string): Promise<T | undefined> {
-    try {
-      return JSON.parse(await readFile(path, 'utf8'), textToBytes) as T;
-    } catch (error) {
-      if ((error as { code?: string }).code !== 'ENOENT') {
-        this.#log.warn(
-          { path, reason: messageOf(error) },
-          'a file of the task store can’t be read and is ignored',
-        );
-      }
-      return undefined;
-    }
+  #read<T>(path: string, consequence: string): Promise<T | undefined> {
+    return readRebuildableJsonFile(path, this.#log, consequence, (text) => JSON.parse(text, textToBytes));
   }
 }
 

@@ -108,7 +108,7 @@ export class Daemon implements ApiHost {
   async start(): Promise<void> {
     const { dataDir } = this.#options;
     mkdirSync(dataDir, { recursive: true, mode: 0o700 });
-    finishMoves(dataDir);
+    await finishMoves(dataDir);
     removeExpired(dataDir, this.clock, this.log);
     await this.#resumeFromDisk();
   }
@@ -118,8 +118,8 @@ export class Daemon implements ApiHost {
     const { dataDir } = this.#options;
     let held: HeldIdentity | undefined;
     try {
-      refuseNewerState(dataDir);
-      this.#addresses.load();
+      await refuseNewerState(dataDir);
+      await this.#addresses.load();
       held = await this.#identity.load();
       if (held) await this.#resume(held, undefined);
       else requireNoLog(dataDir);
@@ -182,7 +182,7 @@ export class Daemon implements ApiHost {
     this.#state = { kind: 'pending' };
     try {
       const { identity, start } = await make(settings);
-      this.#addresses.save(settings);
+      await this.#addresses.save(settings);
       const held = await this.#identity.adopt(identity, start.unlockKey);
       const manager = await this.#startManager(held, start);
       const agent = await this.#becomeMember(manager, [settings.advertiseAddress]);
@@ -208,7 +208,7 @@ export class Daemon implements ApiHost {
     this.#state = { kind: 'pending' };
     let agent: Agent | undefined;
     try {
-      this.#addresses.save(this.#addresses.choose(request, await sourceAddressTowards(remotes)));
+      await this.#addresses.save(this.#addresses.choose(request, await sourceAddressTowards(remotes)));
       await storeFirstManagers(directoriesOf(this.#options.dataDir).agent, remotes);
       const held = await this.#identity.obtain({ token, addresses: remotes, availability });
       const isManager = held.certificate.role === 'manager';
@@ -242,8 +242,11 @@ export class Daemon implements ApiHost {
   /** Returns to a swarm that this node left by force, with the state kept as `name`; the newest for an empty name. */
   async undoLeave(name: string): Promise<void> {
     requireOutside(this.#state);
-    bringBack(this.#options.dataDir, name);
     this.#state = { kind: 'pending' };
+    await bringBack(this.#options.dataDir, name).catch((error) => {
+      this.#state = { kind: 'none' };
+      throw error;
+    });
     await this.#resumeFromDisk().catch((error) => {
       this.#state = stateAfter(error, this.#identity.current());
     });
@@ -274,7 +277,7 @@ export class Daemon implements ApiHost {
     const { role, nodeId } = held.certificate;
     await this.#addresses.resume(held);
     const manager = role === 'manager' ? await this.#resumeManager(held, unlockKey) : undefined;
-    if (role === 'manager' && !manager) requireOtherManagers(this.#options.dataDir, nodeId);
+    if (role === 'manager' && !manager) await requireOtherManagers(this.#options.dataDir, nodeId);
     await this.#becomeMember(manager, []);
     this.#pursueRole();
   }
@@ -325,7 +328,7 @@ export class Daemon implements ApiHost {
     await manager.stop({ orderly: false });
     let alone: ManagerServer;
     try {
-      this.#addresses.save(settings);
+      await this.#addresses.save(settings);
       alone = await this.#startManager(held, { kind: 'force-new-cluster', unlockKey });
     } catch (error) {
       this.#state = stateAfter(error, held);
@@ -489,7 +492,7 @@ export class Daemon implements ApiHost {
     }
     let kept: LeftSwarm | undefined;
     try {
-      if (isKept) kept = setAside(dataDir, this.clock.now());
+      if (isKept) kept = await setAside(dataDir, this.clock.now());
     } catch (error) {
       this.#state = stateAfter(error, this.#identity.current());
       throw error;

@@ -49,7 +49,7 @@ export async function depart(
   if (state.kind !== 'member') {
     // The member that the other managers count is the original, which must stay.
     if (state.kind === 'error' && state.isDuplicate) return { warnings: [], others: [], isDuplicate: true };
-    const others = isManager ? otherManagersOf(dataDir, nodeIdOf(state)) : [];
+    const others = isManager ? await otherManagersOf(dataDir, nodeIdOf(state)) : [];
     return { warnings: others.length > 0 ? [notRemovedWarning] : [], others };
   }
   const { agent, manager } = state;

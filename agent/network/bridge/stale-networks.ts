@@ -10,8 +10,8 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
+import { readRebuildableJsonFile, writeJsonFile } from '../../../proto/runtime/json-file.ts';
 import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
-import { readJsonFile, writeJsonFile } from '../json-file.ts';
 import type { Kernel } from '../kernel/kernel.ts';
 import { holderAlias } from '../overlay/vxlan-links.ts';
 import { staleNetworkDetail } from './bridge-plan.ts';
@@ -37,7 +37,7 @@ export class StaleNetworks {
   readonly #placeholderSinceMs = new Map<string, number>();
   /** Stale bridges found since the node joined. */
   #staleBridges: readonly string[] = [];
-  readonly #folder: string;
+  readonly #file: string;
 
   /** `folder`: the directory of the file with their names, <data-dir>/agent. */
   constructor(options: {
@@ -49,12 +49,12 @@ export class StaleNetworks {
     this.#kernel = options.kernel;
     this.#clock = options.clock;
     this.#log = options.log;
-    this.#folder = options.folder;
+    this.#file = join(options.folder, 'engine-remnants.json');
   }
 
-  /** Loads the saved names. Throws when the file exists and can't be read. */
   async load(): Promise<void> {
-    this.#staleBridges = (await readJsonFile<string[]>(this.#file)) ?? this.#staleBridges;
+    const consequence = 'stale bridges of the engine are recorded again when they are found';
+    this.#staleBridges = (await readRebuildableJsonFile<string[]>(this.#file, this.#log, consequence)) ?? [];
   }
 
   /**
@@ -90,10 +90,6 @@ export class StaleNetworks {
     const [, placeholder] = placeholderPattern.exec(messageOf(error)) ?? [];
     if (placeholder !== undefined) return this.#removePlaceholder(placeholder);
     return restoreEngineChains(this.#kernel, messageOf(error), this.#log);
-  }
-
-  get #file(): string {
-    return join(this.#folder, 'engine-remnants.json');
   }
 
   async #record(bridge: string): Promise<void> {

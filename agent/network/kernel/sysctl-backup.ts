@@ -6,15 +6,18 @@
  */
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { readJsonFile, writeJsonFile } from '../json-file.ts';
+import { readRebuildableJsonFile, writeJsonFile } from '../../../proto/runtime/json-file.ts';
+import type { Log } from '../../../proto/runtime/runtime.ts';
 
 export class SysctlBackup {
-  readonly #folder: string;
+  readonly #file: string;
+  readonly #log: Log;
   #values = new Map<string, string>();
 
   /** `folder`: the directory of the file, <data-dir>/agent. */
-  constructor(folder: string) {
-    this.#folder = folder;
+  constructor(folder: string, log: Log) {
+    this.#file = join(folder, 'settings-before.json');
+    this.#log = log;
   }
 
   /** Path under /proc/sys → the value before it was changed. */
@@ -22,10 +25,10 @@ export class SysctlBackup {
     return this.#values;
   }
 
-  /** Loads the saved values. Throws when the file exists and can't be read. */
   async load(): Promise<void> {
-    const saved = await readJsonFile<Record<string, string>>(this.#file);
-    if (saved !== undefined) this.#values = new Map(Object.entries(saved));
+    const consequence = 'kernel settings that shoald has changed are not restored when this node leaves';
+    const saved = await readRebuildableJsonFile<Record<string, string>>(this.#file, this.#log, consequence);
+    if (saved) this.#values = new Map(Object.entries(saved));
   }
 
   /**
@@ -51,10 +54,6 @@ export class SysctlBackup {
     if (gone.length === 0) return;
     for (const path of gone) this.#values.delete(path);
     await this.#write();
-  }
-
-  get #file(): string {
-    return join(this.#folder, 'settings-before.json');
   }
 
   async #write(): Promise<void> {

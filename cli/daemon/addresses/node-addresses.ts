@@ -47,8 +47,8 @@ export class NodeAddresses {
   }
 
   /** See readSettings for the errors. */
-  load(): void {
-    this.#settings = readSettings(this.#options.dataDir);
+  async load(): Promise<void> {
+    this.#settings = await readSettings(this.#options.dataDir);
   }
 
   /** Applies a changed --advertise-addr to the stored addresses. Throws when they are missing, and on a copied manager. */
@@ -61,7 +61,7 @@ export class NodeAddresses {
       await refuseCopiedManager(stored.advertiseAddress, held, clock);
     const advertiseFlag = this.#advertiseFlag() ?? stored.advertiseFlag ?? '';
     const settings = settingsAtStart(stored, { advertiseFlag, listenFlag, isAbsent: isAbsentAddress });
-    if (settings.advertiseFlag !== stored.advertiseFlag) this.#saveAtStart(settings);
+    if (settings.advertiseFlag !== stored.advertiseFlag) await this.#saveAtStart(settings);
     const [from, to] = [stored.advertiseAddress, settings.advertiseAddress];
     if (from !== to) log.info({ from, to }, 'the advertised address of this node has changed');
     const { warning } = this;
@@ -79,8 +79,8 @@ export class NodeAddresses {
     return advertiseFlag === undefined ? chosen : { ...chosen, advertiseFlag };
   }
 
-  save(settings: NodeSettings): void {
-    writeSettings(this.#options.dataDir, settings);
+  async save(settings: NodeSettings): Promise<void> {
+    await writeSettings(this.#options.dataDir, settings);
     this.#settings = settings;
   }
 
@@ -90,9 +90,9 @@ export class NodeAddresses {
   }
 
   /** A full disk must not prevent the start. The next start comes to the same result. */
-  #saveAtStart(settings: NodeSettings): void {
+  async #saveAtStart(settings: NodeSettings): Promise<void> {
     try {
-      this.save(settings);
+      await this.save(settings);
     } catch (error) {
       this.#settings = settings;
       this.#options.log.warn({ error: messageOf(error) }, `${this.#path} could not be updated`);

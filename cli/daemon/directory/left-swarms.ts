@@ -3,17 +3,9 @@
  * and its addresses. They are moved unchanged (sealed ones stay sealed) into a directory of their own, and back on request.
  * The next start completes a move that a power cut interrupted (finishMoves).
  */
-import {
-  closeSync,
-  existsSync,
-  fsyncSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  renameSync,
-  rmSync,
-} from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { flushDirectory } from '../../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
 import { settingsFile } from './node-settings.ts';
@@ -35,14 +27,14 @@ export interface LeftSwarm {
 }
 
 /** Moves the node's state of its swarm to the kept ones. Throws 'failed-precondition' when that fails; nothing has changed then. */
-export function setAside(dataDir: string, nowMs: number): LeftSwarm {
+export async function setAside(dataDir: string, nowMs: number): Promise<LeftSwarm> {
   let leftMs = nowMs;
   while (existsSync(join(dirOf(dataDir), nameOf(leftMs)))) leftMs += 1_000;
   const name = nameOf(leftMs);
   const path = join(dirOf(dataDir), name);
   try {
     mkdirSync(path + leaving, { recursive: true, mode: 0o700 });
-    finishLeaving(dataDir, path);
+    await finishLeaving(dataDir, path);
   } catch (error) {
     move(path + leaving, dataDir);
     rmSync(path + leaving, { recursive: true, force: true });
@@ -59,7 +51,7 @@ export function setAside(dataDir: string, nowMs: number): LeftSwarm {
  * Moves the state that is kept as `name` back, or the newest for an empty name. The node must be in no swarm. Throws
  * 'not-found'.
  */
-export function bringBack(dataDir: string, name: string): void {
+export async function bringBack(dataDir: string, name: string): Promise<void> {
   const names = leftSwarms(dataDir);
   const found = name === '' ? names.at(-1) : names.find((one) => one === name);
   if (found === undefined) {
@@ -71,15 +63,15 @@ export function bringBack(dataDir: string, name: string): void {
   }
   const path = join(dirOf(dataDir), found);
   renameSync(path, path + returning);
-  finishReturning(dataDir, path);
+  await finishReturning(dataDir, path);
 }
 
 /** Completes what a power cut interrupted in setAside or bringBack. */
-export function finishMoves(dataDir: string): void {
+export async function finishMoves(dataDir: string): Promise<void> {
   for (const entry of entriesOf(dirOf(dataDir))) {
     const path = join(dirOf(dataDir), entry);
-    if (entry.endsWith(leaving)) finishLeaving(dataDir, path.slice(0, -leaving.length));
-    if (entry.endsWith(returning)) finishReturning(dataDir, path.slice(0, -returning.length));
+    if (entry.endsWith(leaving)) await finishLeaving(dataDir, path.slice(0, -leaving.length));
+    if (entry.endsWith(returning)) await finishReturning(dataDir, path.slice(0, -returning.length));
   }
 }
 
@@ -94,16 +86,16 @@ export function removeExpired(dataDir: string, clock: Clock, log: Log): void {
   clock.after(removalIntervalMs, () => removeExpired(dataDir, clock, log));
 }
 
-function finishLeaving(dataDir: string, path: string): void {
+async function finishLeaving(dataDir: string, path: string): Promise<void> {
   move(dataDir, path + leaving);
   renameSync(path + leaving, path);
-  flush(dirOf(dataDir));
-  flush(dataDir);
+  await flushDirectory(dirOf(dataDir));
+  await flushDirectory(dataDir);
 }
 
-function finishReturning(dataDir: string, path: string): void {
+async function finishReturning(dataDir: string, path: string): Promise<void> {
   move(path + returning, dataDir);
-  flush(dataDir);
+  await flushDirectory(dataDir);
   rmSync(path + returning, { recursive: true });
 }
 
@@ -137,14 +129,4 @@ function nameOf(leftMs: number): string {
 function leftAt(name: string): number {
   const match = /^(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\d)Z$/.exec(name);
   return match ? Date.parse(`${match[1]}:${match[2]}:${match[3]}Z`) : Number.NaN;
-}
-
-/** Makes renames in `directory` durable. */
-function flush(directory: string): void {
-  const handle = openSync(directory, 'r');
-  try {
-    fsyncSync(handle);
-  } finally {
-    closeSync(handle);
-  }
 }

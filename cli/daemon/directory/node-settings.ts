@@ -1,8 +1,8 @@
 /** A node's addresses: chosen when it creates or joins a cluster, and stored for its restarts. */
-import { closeSync, existsSync, fsyncSync, openSync, readFileSync, renameSync, writeSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
-import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { readJsonFile, writeJsonFile } from '../../../proto/runtime/json-file.ts';
 import { refuseNewerFormat } from '../../../proto/runtime/stored-format.ts';
 import { guessAdvertiseAddress, hostOf, ofInterface, portOf, withPort } from '../host-addresses.ts';
 
@@ -26,11 +26,10 @@ export const settingsExample =
  * Undefined when there is no file. Throws 'corrupted' when it is damaged, and 'not-supported' when a newer version
  * wrote it.
  */
-export function readSettings(dataDir: string): NodeSettings | undefined {
+export function readSettings(dataDir: string): Promise<NodeSettings | undefined> {
   const path = join(dataDir, settingsFile);
-  if (!existsSync(path)) return undefined;
-  try {
-    const read = JSON.parse(readFileSync(path, 'utf8')) as Partial<NodeSettings> & { format?: unknown };
+  return readJsonFile(path, settingsExample, (text) => {
+    const read = JSON.parse(text) as Partial<NodeSettings> & { format?: unknown };
     refuseNewerFormat(path, read.format);
     return {
       listenAddress: withPort(String(read.listenAddress ?? ''), 'listenAddress'),
@@ -38,25 +37,11 @@ export function readSettings(dataDir: string): NodeSettings | undefined {
       ...(read.dataPathAddress ? { dataPathAddress: String(read.dataPathAddress) } : {}),
       ...(typeof read.advertiseFlag === 'string' ? { advertiseFlag: read.advertiseFlag } : {}),
     };
-  } catch (cause) {
-    if (isShoalError(cause, 'not-supported')) throw cause;
-    throw new ShoalError('corrupted', `${path} is damaged (${messageOf(cause)}): ${settingsExample}`, {
-      cause,
-    });
-  }
+  });
 }
 
-/** Atomic: after a power cut the file is the old one or the new one. */
-export function writeSettings(dataDir: string, settings: NodeSettings): void {
-  const path = join(dataDir, settingsFile);
-  const file = openSync(`${path}.tmp`, 'w', 0o600);
-  try {
-    writeSync(file, JSON.stringify({ format: 1, ...settings }));
-    fsyncSync(file);
-  } finally {
-    closeSync(file);
-  }
-  renameSync(`${path}.tmp`, path);
+export function writeSettings(dataDir: string, settings: NodeSettings): Promise<void> {
+  return writeJsonFile(join(dataDir, settingsFile), { format: 1, ...settings });
 }
 
 /** Docker's CLI always sends this default, which must not replace this daemon's --listen-addr. */

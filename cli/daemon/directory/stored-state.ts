@@ -21,14 +21,14 @@ export function directoriesOf(dataDir: string) {
 }
 
 /** Throws 'not-supported', with both format numbers, when a newer version wrote one of the files. */
-export function refuseNewerState(dataDir: string): void {
+export async function refuseNewerState(dataDir: string): Promise<void> {
   const { raft, agent } = directoriesOf(dataDir);
   for (const name of logFilesIn(raft)) {
     const magic = name.startsWith('log-') ? segmentMagic : snapshotMagic;
     const path = join(raft, name);
     refuseNewerFormat(path, formatOfMagic(firstBytes(path, magic.length), magic));
   }
-  refuseNewerTaskStore(agent);
+  await refuseNewerTaskStore(agent);
 }
 
 /** Whether there is a Raft log, or a snapshot of one. */
@@ -37,8 +37,11 @@ export function holdsLog(dataDir: string): boolean {
 }
 
 /** host:port of the other managers that the node, itself the manager `nodeId`, last knew. */
-export function otherManagersOf(dataDir: string, nodeId: string | undefined): readonly string[] {
-  const known = storedManagers(directoriesOf(dataDir).agent);
+export async function otherManagersOf(
+  dataDir: string,
+  nodeId: string | undefined,
+): Promise<readonly string[]> {
+  const known = await storedManagers(directoriesOf(dataDir).agent);
   // The node is one of them even when its certificate, and with it its id, can't be read.
   if (nodeId === undefined && known.length === 1) return [];
   return known.filter((manager) => manager.nodeId !== nodeId).map(({ address }) => address);
@@ -60,8 +63,8 @@ export function requireSettings(dataDir: string, settings: NodeSettings | undefi
 }
 
 /** Throws 'failed-precondition' when a manager without a log knows no other manager to get it from. */
-export function requireOtherManagers(dataDir: string, nodeId: string): void {
-  if (otherManagersOf(dataDir, nodeId).length > 0) return;
+export async function requireOtherManagers(dataDir: string, nodeId: string): Promise<void> {
+  if ((await otherManagersOf(dataDir, nodeId)).length > 0) return;
   throw missing(
     `${directoriesOf(dataDir).raft} holds no Raft log, and no other manager of this node's swarm is known: restore that directory from a copy and restart shoald, or restore a backup of the swarm (\`shoal swarm leave --force\`, then \`shoal backup restore\`)`,
   );

@@ -9,8 +9,9 @@
  * would need every flush done that way.
  */
 import { constants, writeSync } from 'node:fs';
-import { type FileHandle, mkdir, open, readdir, readFile, rename, rm, stat } from 'node:fs/promises';
+import { type FileHandle, mkdir, open, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { flushDirectory, replaceFile, temporarySuffix } from '../../../proto/runtime/durable-file.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import type { AppendFile, Disk } from './disk.ts';
@@ -19,7 +20,6 @@ import { readSealedInWorker } from './sealed-file-reader.ts';
 import { writeSealedInWorker } from './sealed-file-writer.ts';
 
 const ownerOnly = 0o600;
-const temporarySuffix = '.tmp';
 const paddingBytes = 2 ** 20;
 /** Larger writes are slow on any disk. */
 const largestInlineBytes = 256 * 1024;
@@ -43,6 +43,10 @@ export async function openDisk(folder: string, clock: Clock): Promise<Disk> {
   for (const name of await readdir(folder)) {
     if (name.endsWith(temporarySuffix)) await rm(join(folder, name), { force: true });
   }
+  const replaceWith = (name: string, bytes: number, write: (path: string) => Promise<void>) => {
+    const path = join(folder, name);
+    return withFlushesInPool(state, bytes, () => withDiskFullError(path, () => write(path)));
+  };
   return {
     async list() {
       const found = await readdir(folder, { withFileTypes: true });
@@ -54,13 +58,9 @@ export async function openDisk(folder: string, clock: Clock): Promise<Disk> {
     read: (name) => readFile(join(folder, name)),
     create: (name) => createFile(folder, name, state),
     reopen: (name, keepBytes) => reopenFile(folder, name, keepBytes, state),
-    replace: (name, data) => withFlushesInPool(state, lengthOf(data), () => replaceFile(folder, name, data)),
-    replaceSealed(name, file) {
-      const path = join(folder, name);
-      return withFlushesInPool(state, lengthOf(file.plain), () =>
-        withDiskFullError(path, () => writeSealedInWorker(path, path + temporarySuffix, file)),
-      );
-    },
+    replace: (name, data) => replaceWith(name, lengthOf(data), (path) => replaceFile(path, data)),
+    replaceSealed: (name, file) =>
+      replaceWith(name, lengthOf(file.plain), (path) => writeSealedInWorker(path, file)),
     readSealed: (name, job) => readSealedInWorker(join(folder, name), job),
     async remove(name) {
       const path = join(folder, name);
@@ -107,7 +107,7 @@ async function createFile(folder: string, name: string, state: DiskState): Promi
   return withDiskFullError(path, async () => {
     const handle = await open(path, flags, ownerOnly);
     try {
-      await flushFolder(folder);
+      await flushDirectory(folder);
     } catch (error) {
       await handle.close();
       throw error;
@@ -233,41 +233,6 @@ class PaddedFile implements AppendFile {
     } finally {
       this.#padding = undefined;
     }
-  }
-}
-
-async function replaceFile(
-  folder: string,
-  name: string,
-  data: Uint8Array | readonly Uint8Array[],
-): Promise<void> {
-  const path = join(folder, name);
-  const temporaryPath = path + temporarySuffix;
-  await withDiskFullError(path, async () => {
-    try {
-      const handle = await open(temporaryPath, 'w', ownerOnly);
-      try {
-        for (const piece of data instanceof Uint8Array ? [data] : data) await handle.writeFile(piece);
-        await handle.sync();
-      } finally {
-        await handle.close();
-      }
-      await rename(temporaryPath, path);
-      await flushFolder(folder);
-    } catch (error) {
-      await rm(temporaryPath, { force: true });
-      throw error;
-    }
-  });
-}
-
-/** Makes the names of new and renamed files durable. */
-async function flushFolder(folder: string): Promise<void> {
-  const handle = await open(folder, constants.O_RDONLY | constants.O_DIRECTORY);
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
   }
 }
 

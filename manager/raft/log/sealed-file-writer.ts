@@ -5,19 +5,10 @@
  * In: the content, in shared memory, and the parameters for sealing one text. Out: the new file, complete and
  * durable, or an error and the old file. The data key stays in this process's memory.
  */
-import {
-  closeSync,
-  constants,
-  fdatasyncSync,
-  fsyncSync,
-  openSync,
-  renameSync,
-  rmSync,
-  writeSync,
-} from 'node:fs';
-import { dirname } from 'node:path';
+import { fdatasyncSync, writeSync } from 'node:fs';
 import { isMainThread, parentPort, workerData } from 'node:worker_threads';
 import { crc32 } from 'node:zlib';
+import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { lowerThreadPriority, runInWorker } from '../../event-loop/worker-thread.ts';
 import { beginSealing, type SealingParameters } from './sealer.ts';
 
@@ -25,7 +16,6 @@ const sealedBytes = 2 ** 20;
 /** How much is flushed at a time: the log's own flushes wait while the disk is busy. */
 const flushedBytes = 2 ** 23;
 const checksumBytes = 4;
-const ownerOnly = 0o600;
 const jobName = 'shoal-sealed-file';
 /** The thread needs little besides the content it is given. */
 const heapMegabytes = 32;
@@ -41,7 +31,6 @@ export interface SealedFile {
 interface Job {
   readonly name: typeof jobName;
   readonly path: string;
-  readonly temporaryPath: string;
   readonly file: SealedFile;
 }
 
@@ -50,38 +39,11 @@ interface Outcome {
   readonly failure?: { readonly message: string; readonly code: string | undefined };
 }
 
-/** Writes `file` under `temporaryPath` and, once it is durable, renames it to `path`. Rejects with the file system's errors. */
-export async function writeSealedInWorker(
-  path: string,
-  temporaryPath: string,
-  file: SealedFile,
-): Promise<void> {
-  const job: Job = { name: jobName, path, temporaryPath, file };
+/** Replaces the file `path` with `file`. Rejects with the file system's errors. */
+export async function writeSealedInWorker(path: string, file: SealedFile): Promise<void> {
+  const job: Job = { name: jobName, path, file };
   const { failure } = await runInWorker<Outcome>(import.meta.url, job, heapMegabytes);
   if (failure !== undefined) throw Object.assign(new Error(failure.message), { code: failure.code });
-}
-
-/** The part of writeSealedInWorker that runs in the worker thread. */
-function writeSealed({ path, temporaryPath, file }: Job): void {
-  try {
-    const handle = openSync(temporaryPath, 'w', ownerOnly);
-    try {
-      writeAll(handle, file);
-      fsyncSync(handle);
-    } finally {
-      closeSync(handle);
-    }
-    renameSync(temporaryPath, path);
-    const folder = openSync(dirname(path), constants.O_RDONLY | constants.O_DIRECTORY);
-    try {
-      fsyncSync(folder);
-    } finally {
-      closeSync(folder);
-    }
-  } catch (error) {
-    rmSync(temporaryPath, { force: true });
-    throw error;
-  }
 }
 
 function writeAll(handle: number, { magic, plain, parameters }: SealedFile): void {
@@ -117,9 +79,10 @@ function writeAt(handle: number, bytes: Uint8Array, position: number): void {
   }
 }
 
-function run(job: Job): Outcome {
+/** The part of writeSealedInWorker that runs in the worker thread. */
+async function run({ path, file }: Job): Promise<Outcome> {
   try {
-    writeSealed(job);
+    await replaceFile(path, ({ fd }) => writeAll(fd, file));
     return {};
   } catch (error) {
     const { message, code } = error as NodeJS.ErrnoException;
@@ -130,5 +93,5 @@ function run(job: Job): Outcome {
 const input = workerData as Partial<Job> | null;
 if (!isMainThread && input?.name === jobName) {
   lowerThreadPriority();
-  parentPort?.postMessage(run(input as Job));
+  void run(input as Job).then((outcome) => parentPort?.postMessage(outcome));
 }

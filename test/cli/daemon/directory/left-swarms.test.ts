@@ -44,30 +44,30 @@ describe('cli: the kept state of a swarm', () => {
 
   afterEach(() => rmSync(dataDir, { recursive: true, force: true }));
 
-  it('is restored unchanged: the newest, or the one of a name', () => {
-    const first = setAside(dataDir, clock.now());
+  it('is restored unchanged: the newest, or the one of a name', async () => {
+    const first = await setAside(dataDir, clock.now());
     assert.deepEqual(files(first.path), all);
     assert.deepEqual(
       files(),
       all.map((name) => join('left', first.name, name)),
     );
     writeFileSync(path('node.json'), 'second');
-    const second = setAside(dataDir, clock.now());
+    const second = await setAside(dataDir, clock.now());
     assert.notEqual(second.name, first.name, 'also in the same second');
-    bringBack(dataDir, '');
+    await bringBack(dataDir, '');
     assert.equal(readFileSync(path('node.json'), 'utf8'), 'second');
     rmSync(path('node.json'));
-    bringBack(dataDir, first.name);
+    await bringBack(dataDir, first.name);
     assert.deepEqual(files(), all);
     for (const name of ['', first.name, '../left'])
-      assert.throws(
+      await assert.rejects(
         () => bringBack(dataDir, name),
         (error) => isShoalError(error, 'not-found'),
       );
   });
 
   it('is removed after a week, by a running daemon and by one that starts', async () => {
-    const { path: kept } = setAside(dataDir, clock.now());
+    const { path: kept } = await setAside(dataDir, clock.now());
     removeExpired(dataDir, clock, silentLog);
     await clock.run(6.9 * dayMs);
     assert.ok(existsSync(kept));
@@ -79,8 +79,8 @@ describe('cli: the kept state of a swarm', () => {
     assert.ok(!existsSync(kept));
   });
 
-  it('is complete after a power cut at any point of its moves', () => {
-    const { path: kept, name } = setAside(dataDir, clock.now());
+  it('is complete after a power cut at any point of its moves', async () => {
+    const { path: kept, name } = await setAside(dataDir, clock.now());
     for (const moved of [0, 1, 2, 3]) {
       for (const way of ['leaving', 'returning']) {
         // The state of the disk after this many parts were moved.
@@ -89,15 +89,15 @@ describe('cli: the kept state of a swarm', () => {
         const isBack = (index: number) => (way === 'leaving' ? index >= moved : index < moved);
         for (const part of parts.filter((_, index) => isBack(index)))
           renameSync(join(`${kept}.${way}`, part), path(part));
-        finishMoves(dataDir);
+        await finishMoves(dataDir);
         const expected = way === 'leaving' ? all.map((file) => join('left', name, file)) : all;
         assert.deepEqual(files(), expected, `${way}, ${moved} moved`);
-        if (way === 'returning') renameSync(setAside(dataDir, clock.now()).path, kept);
+        if (way === 'returning') renameSync((await setAside(dataDir, clock.now())).path, kept);
       }
     }
   });
 
-  it('does not count the node as another manager when its certificate can’t be read', () => {
+  it('does not count the node as another manager when its certificate can’t be read', async () => {
     mkdirSync(path('agent'));
     const write = (...ids: string[]) =>
       writeFileSync(
@@ -105,10 +105,13 @@ describe('cli: the kept state of a swarm', () => {
         JSON.stringify(ids.map((nodeId) => ({ nodeId, address: `${nodeId}:1` }))),
       );
     write('a');
-    assert.deepEqual([otherManagersOf(dataDir, undefined), otherManagersOf(dataDir, 'a')], [[], []]);
+    assert.deepEqual(
+      [await otherManagersOf(dataDir, undefined), await otherManagersOf(dataDir, 'a')],
+      [[], []],
+    );
     write('a', 'b');
-    assert.deepEqual(otherManagersOf(dataDir, 'a'), ['b:1']);
+    assert.deepEqual(await otherManagersOf(dataDir, 'a'), ['b:1']);
     writeFileSync(path('agent', 'managers.json'), 'damaged');
-    assert.deepEqual(otherManagersOf(dataDir, 'a'), []);
+    assert.deepEqual(await otherManagersOf(dataDir, 'a'), []);
   });
 });

@@ -22,14 +22,14 @@ describe('a node’s settings', () => {
 
   afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-  it('are undefined without a file, and are read as they were written', () => {
-    assert.equal(readSettings(folder), undefined);
+  it('are undefined without a file, and are read as they were written', async () => {
+    assert.equal(await readSettings(folder), undefined);
     const settings = { listenAddress: '0.0.0.0:2377', advertiseAddress: '10.0.0.1:2377' };
-    writeSettings(folder, settings);
-    assert.deepEqual(readSettings(folder), settings);
+    await writeSettings(folder, settings);
+    assert.deepEqual(await readSettings(folder), settings);
   });
 
-  it('in a damaged file are refused, with the file’s name', () => {
+  it('in a damaged file are refused, with the file’s name', async () => {
     for (const text of [
       '',
       '{"listenAddress"',
@@ -38,7 +38,7 @@ describe('a node’s settings', () => {
       '{"listenAddress":"","advertiseAddress":"10.0.0.1:1"}',
     ]) {
       writeFileSync(join(folder, settingsFile), text);
-      assert.throws(
+      await assert.rejects(
         () => readSettings(folder),
         (error) => isShoalError(error, 'corrupted') && error.message.includes(settingsFile),
       );
@@ -86,12 +86,12 @@ describe('a node’s settings', () => {
     assert.throws(() => ofInterface('eth2', 'X', interfaces), /several addresses \(10.0.0.2, 10.0.0.3\)/);
   });
 
-  it('contain the address of the data path if it is another one', () => {
+  it('contain the address of the data path if it is another one', async () => {
     const asked = { listen: '127.0.0.1:5000', advertise: '10.0.0.1', dataPath: '10.9.0.1' };
     const settings = chooseSettings(asked, flags);
     assert.equal(settings.dataPathAddress, '10.9.0.1');
-    writeSettings(folder, settings);
-    assert.deepEqual(readSettings(folder), settings);
+    await writeSettings(folder, settings);
+    assert.deepEqual(await readSettings(folder), settings);
     assert.equal(chooseSettings({ ...asked, dataPath: '10.0.0.1' }, flags).dataPathAddress, undefined);
     assert.throws(
       () => chooseSettings({ ...asked, dataPath: 'nowhere' }, flags),

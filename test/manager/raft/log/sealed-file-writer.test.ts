@@ -1,14 +1,7 @@
 /** Large snapshots written by a worker thread to a real disk, and what remains after a failure. */
 import assert from 'node:assert/strict';
-import {
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { realClock, realRandom } from '../../../../cli/runtime.ts';
@@ -154,19 +147,24 @@ describe('large snapshots in a worker thread', () => {
     assert.deepEqual([nonces.size, numbers], [6, [0, 0, 1]]);
   });
 
-  it('leave only the previous one when the disk is full', async () => {
+  it('leave only the previous one when the disk is full', async function () {
+    if (process.getuid?.() !== 0) return this.skip();
     const before = largeSnapshot(10);
     const name = snapshotName(before.metadata);
-    await saveSnapshot(disk, testSealer(), before, realClock);
-    // /dev/full answers every write with ENOSPC, as a full disk does.
-    symlinkSync('/dev/full', join(folder, `${name}.tmp`));
-    await assert.rejects(saveSnapshot(disk, testSealer(), largeSnapshot(10), realClock), {
-      code: 'disk-full',
-      message: /cannot write .*snapshot-0000000000000010-2: no space is left.*free some space/,
-    });
-    assert.deepEqual(readdirSync(folder), [name]);
-    const loaded = await loadSnapshot(disk, testSealer(2), [before.metadata], silentLog, realClock);
-    assert.ok(Buffer.from(before.data).equals(loaded!.data));
+    const roomForOne = Math.ceil(1.5 * before.data.length);
+    execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${roomForOne}`, 'tmpfs', folder]);
+    try {
+      await saveSnapshot(disk, testSealer(), before, realClock);
+      await assert.rejects(saveSnapshot(disk, testSealer(), largeSnapshot(10), realClock), {
+        code: 'disk-full',
+        message: /cannot write .*snapshot-0000000000000010-2: no space is left.*free some space/,
+      });
+      assert.deepEqual(readdirSync(folder), [name]);
+      const loaded = await loadSnapshot(disk, testSealer(2), [before.metadata], silentLog, realClock);
+      assert.ok(Buffer.from(before.data).equals(loaded!.data));
+    } finally {
+      execFileSync('umount', [folder]);
+    }
   });
 
   it('report other errors of the file system', async () => {

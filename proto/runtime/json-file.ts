@@ -1,0 +1,53 @@
+/** The one way to read and write a stored JSON file. Each reader states what happens when its file is damaged. */
+import { mkdir, readFile, rm } from 'node:fs/promises';
+import { dirname } from 'node:path';
+import { type ReplaceOptions, replaceFile } from './durable-file.ts';
+import { isShoalError, messageOf, ShoalError } from './errors.ts';
+import type { Log } from './runtime.ts';
+
+/** Turns a file's text into its value, and throws when the text is damaged. */
+type Parse<T> = (text: string) => T;
+
+/**
+ * Reads a file that can't be rebuilt; undefined when there is none. Throws 'corrupted' with the path and `remedy` when
+ * it is damaged. A 'not-supported' error of `parse` is passed on.
+ */
+export async function readJsonFile<T>(
+  path: string,
+  remedy: string,
+  parse: Parse<T> = JSON.parse,
+): Promise<T | undefined> {
+  try {
+    return parse(await readFile(path, 'utf8'));
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
+    if (isShoalError(cause, 'not-supported')) throw cause;
+    throw new ShoalError('corrupted', `${path} is damaged (${messageOf(cause)}): ${remedy}`, { cause });
+  }
+}
+
+/**
+ * Reads a file that its owner can rebuild; undefined when there is none or it is damaged. Damage is logged with its
+ * `consequence`, and only once, because a file that is not JSON is removed.
+ */
+export async function readRebuildableJsonFile<T>(
+  path: string,
+  log: Log,
+  consequence: string,
+  parse?: Parse<T>,
+): Promise<T | undefined> {
+  try {
+    return await readJsonFile(path, consequence, parse);
+  } catch (error) {
+    log.warn({}, messageOf(error));
+    // A disk that is read-only must not prevent the start.
+    if ((error as Error).cause instanceof SyntaxError) await rm(path).catch(() => {});
+    return undefined;
+  }
+}
+
+/** Replaces the file, and creates its directory when necessary. */
+export async function writeJsonFile(path: string, value: unknown, options?: ReplaceOptions): Promise<void> {
+  await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+  await replaceFile(path, JSON.stringify(value), options);
+}
