@@ -4,127 +4,33 @@
  * agent leaves all containers running; only leaving the cluster removes them. It imports no manager code: a
  * manager in the same process is one more address.
  */
+
 import { join } from 'node:path';
-import type { GenericResource, TLSInfo } from '../proto/objects/objects.ts';
-import type { NodeIdentity } from '../proto/rpc/grpc.ts';
 import { messageOf, ShoalError } from '../proto/runtime/errors.ts';
-import { type Clock, type Log, type Random, type Timer, within } from '../proto/runtime/runtime.ts';
-import { packageVersion } from '../proto/runtime/version.ts';
-import { type ConnectDispatcher, grpcDispatcher } from './dispatcher-client.ts';
-import { DockerSocket, type DockerSocketOptions } from './docker-socket/docker-socket.ts';
-import type { NodeForTasks } from './engine/container-spec.ts';
-import { fullnessOf } from './engine/disk-fullness.ts';
-import type { Engine, EngineDescription, EngineEvent } from './engine/engine.ts';
-import { HostMaintenance } from './maintenance/maintenance.ts';
-import {
-  describeNode,
-  type WireDescription,
-  type WireSessionMessage,
-  wireTlsInfo,
-} from './message-conversion.ts';
-import {
-  AttachmentRequests,
-  type ContainerNetwork,
-  holdsContainers,
-} from './network/bridge/container-attachments.ts';
-import type { KernelRules } from './network/capability-probe.ts';
-import { DataPlane, type DataPlaneOptions } from './network/data-plane.ts';
-import { DnsServer } from './network/dns/dns-server.ts';
-import { DnsSupervisor } from './network/dns/dns-supervisor.ts';
-import { HostResolver } from './network/dns/host-resolver.ts';
-import { TaskResolvers } from './network/dns/task-resolvers.ts';
-import { EndpointsWatch } from './network/endpoints-watch.ts';
-import { ContainerNamespaces } from './network/kernel/container-namespaces.ts';
-import type { Kernel } from './network/kernel/kernel.ts';
-import { ProxyDataPlane } from './network/proxy-data-plane.ts';
+import { type Log, within } from '../proto/runtime/runtime.ts';
+import type { AgentOptions } from './agent-options.ts';
+import { agentStreams } from './agent-streams.ts';
+import { grpcDispatcher } from './dispatcher-client.ts';
+import { DockerSocket } from './docker-socket/docker-socket.ts';
+import type { EngineDescription, EngineEvent } from './engine/engine.ts';
+import type { WireSessionMessage } from './message-conversion.ts';
+import type { AttachmentRequests, ContainerNetwork } from './network/bridge/container-attachments.ts';
+import type { DataPlane } from './network/data-plane.ts';
+import type { ProxyDataPlane } from './network/proxy-data-plane.ts';
+import { NodeDescriber } from './node-describer.ts';
+import { createNodeNetwork } from './node-network.ts';
+import type { AgentStream } from './reconnecting-stream.ts';
 import { Remotes } from './remotes.ts';
 import { Session, type SessionState } from './session.ts';
 import { announceEnd, announceLeave, type OrderlyEnd } from './shutdown-announcement.ts';
 import { StatusReporter } from './status-reporter.ts';
-import { openGrpcExecStream } from './streams/exec-client.ts';
-import { ExecRunner } from './streams/exec-runner.ts';
-import { LogForwarder } from './streams/log-forwarder.ts';
-import { httpScrape } from './streams/metrics-scraper.ts';
-import { UsageMeter } from './streams/usage-meter.ts';
 import { Worker } from './tasks/assigned-tasks.ts';
 import { type TaskFiles, TmpfsTaskFiles } from './tasks/secret-files.ts';
 import { FileTaskStore, type TaskStore } from './tasks/task-store.ts';
 
-const describeEveryMs = 30_000;
-const describeTimeoutMs = 3_000;
-/** An engine that restarts is unavailable for about a second, which is not reported to the managers. */
-const reportUnavailableMs = 3_000;
 const leaveTimeoutMs = 60_000;
-/** How long stopping waits for an engine that does not answer. */
-const stopTimeoutMs = 2_000;
 
-/** The node's identity by its certificate; node-identity.ts implements it. */
-export interface IdentityProvider {
-  /** Undefined while the node has no certificate; the agent must not be started then. */
-  current():
-    | { readonly identity: NodeIdentity; readonly certificate: { readonly nodeId: string } }
-    | undefined;
-  /** What `docker node inspect` shows of the certificate's issuer. */
-  tlsInfo(): TLSInfo | undefined;
-  /** Calls `listener` when the certificate or the roots have changed; the function returned removes it. */
-  onChange(listener: () => void): () => void;
-  /** To be called when a manager rejected the certificate. */
-  onCertificateRejected?(): void;
-}
-
-export interface AgentOptions {
-  readonly identity: IdentityProvider;
-  readonly engine: Engine;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-  /** A function is asked again every 30 s, because the host may be renamed. */
-  readonly hostname: string | (() => string);
-  /** Called when the managers refuse this host because another one runs as its node. */
-  readonly onDuplicate?: (error: ShoalError) => void;
-  /** The address for the traffic of networks; absent: the node's own. */
-  readonly dataPathAddress?: string | undefined;
-  /** Addresses (host:port) of managers to start with, besides those in the task store. */
-  readonly managers: readonly string[];
-  /**
-   * Directories of the daemon: the task store is in <dataDir>/agent, files of tasks are in <runDir>/files (in
-   * memory).
-   */
-  readonly dataDir: string;
-  readonly runDir: string;
-  /** Generic resources of the node; they override the engine's own of the same kind. */
-  readonly genericResources?: readonly GenericResource[];
-  /** Networks between hosts; absent: none. */
-  readonly dataPlane?: {
-    readonly kernel: Kernel;
-    /** The source address of this node's vxlan packets; empty: the host chooses one for each peer. */
-    readonly local: string;
-    readonly encryption?: DataPlaneOptions['encryption'];
-    /** Why it can't encrypt; absent where it can. */
-    readonly encryptionMissing?: string | undefined;
-    /**
-     * The program of the DNS process, which answers queries while this process is not running; absent: this
-     * process answers them.
-     */
-    readonly namesProgram?: readonly string[];
-    /** Features that are missing or work differently on this host, in words; absent: none. */
-    readonly limits?: string | undefined;
-    /** Which optional kernel features rules may use. */
-    readonly rules?: KernelRules;
-  };
-  /** For tasks that mount the engine's socket; absent: they get that one. */
-  readonly dockerSocket?: Pick<DockerSocketOptions, 'program' | 'enginePath'> | undefined;
-  /** Called with the time from the arrival of each update of networks until its rules were programmed. */
-  readonly onProgrammed?: (tookMs: number) => void;
-  /** Why this node has no networks between hosts; absent where it has them, or they are not wanted. */
-  readonly dataPlaneMissing?: string | undefined;
-  /** Set where a proxy answers published ports instead; `limits`: what that can't do, in words. */
-  readonly proxy?: { readonly limits: string };
-  /** Replacements for gRPC, the task store on disk and the files in memory. */
-  readonly connect?: ConnectDispatcher;
-  readonly taskStore?: TaskStore;
-  readonly files?: TaskFiles;
-}
+export type { AgentOptions };
 
 export class Agent {
   readonly #options: AgentOptions;
@@ -132,20 +38,14 @@ export class Agent {
   readonly #taskStore: TaskStore;
   readonly #files: TaskFiles;
   readonly #remotes: Remotes;
-  readonly #reporter: StatusReporter;
+  readonly #describer: NodeDescriber;
   readonly #worker: Worker;
   readonly #session: Session;
-  readonly #execs: ExecRunner;
+  readonly #streams: readonly AgentStream[];
   readonly #dockerSocket: DockerSocket | undefined;
   readonly #dataPlane: DataPlane | ProxyDataPlane | undefined;
-  #attachments: AttachmentRequests | undefined;
+  readonly #attachments: AttachmentRequests | undefined;
   readonly #listeners = new Set<(message: WireSessionMessage) => void>();
-  #engine: EngineDescription | undefined;
-  #fullDisk: string | undefined;
-  #unavailableBecause: string | undefined;
-  #sentDescription = '';
-  #timers = new Set<Timer>();
-  #unavailableTimer: Timer | undefined;
   #removeIdentityListener: () => void = () => {};
   #isRunning = false;
   #nodeId = '';
@@ -160,7 +60,8 @@ export class Agent {
     this.#remotes = new Remotes(random, options.managers);
     const nodeId = (): string => this.#nodeId;
     const reporter = new StatusReporter(clock, log, nodeId);
-    this.#reporter = reporter;
+    const describer = new NodeDescriber(options, reporter);
+    this.#describer = describer;
     const { dockerSocket, runDir: directory } = options;
     this.#dockerSocket = dockerSocket && new DockerSocket({ ...dockerSocket, directory, clock, log });
     const worker = new Worker({
@@ -170,51 +71,35 @@ export class Agent {
       taskStore: this.#taskStore,
       files: this.#files,
       reporter,
-      node: () => this.#node(),
+      node: () => describer.forTasks(this.#nodeId),
       dockerSocket: this.#dockerSocket,
       onEngineEvent: (event) => this.#onEngineEvent(event),
     });
     this.#worker = worker;
-    const dataPlane = this.#makeDataPlane() ?? this.#makeProxy();
-    this.#dataPlane = dataPlane;
-    const logs = new LogForwarder({
-      engine,
-      clock,
-      log,
+    const network = createNodeNetwork(options, { networks: worker.networks, remotes: this.#remotes, nodeId });
+    this.#dataPlane = network.dataPlane;
+    this.#attachments = network.attachments;
+    const identity = () => this.#currentIdentity().identity;
+    this.#streams = agentStreams({
+      ...options,
       nodeId,
+      identity,
       tasks: () => worker.tasks(),
       onTasks: (listener) => worker.onTasks(listener),
-    });
-    const tasks = () => worker.tasks();
-    this.#execs = new ExecRunner({
-      execs: engine.execs,
-      dial: openGrpcExecStream(() => this.#currentIdentity().identity),
-      clock,
-      log,
-      tasks,
+      engineDir: () => describer.engine?.disk?.path,
+      endpoints: network.dataPlane,
     });
     this.#session = new Session({
       connect: options.connect ?? grpcDispatcher(clock),
-      identity: () => this.#currentIdentity().identity,
-      description: () => this.#describe(),
+      identity,
+      description: () => describer.describe(),
       clock,
       random,
       log,
       remotes: this.#remotes,
       worker,
       reporter,
-      logs,
-      listeners: [
-        this.#execs,
-        new HostMaintenance({
-          ...options,
-          nodeId,
-          engineDir: () => this.#engine?.disk?.path,
-          certificatePem: () => this.#currentIdentity().identity.certificatePem,
-        }),
-        new UsageMeter({ meter: engine.meter, scrape: httpScrape(clock), clock, log, tasks }),
-        ...(dataPlane === undefined ? [] : [new EndpointsWatch(dataPlane, clock, log)]),
-      ],
+      streams: this.#streams,
       onMessage: (message) => this.#onMessage(message),
       onManagers: (managers) => this.#taskStore.putManagers(managers),
       onDuplicate: options.onDuplicate,
@@ -237,20 +122,14 @@ export class Agent {
     // First, so that DNS and rules work even when the engine is busy.
     await this.#dataPlane?.start();
     this.#attachments?.start();
-    await this.#describeEngine();
+    await this.#describer.describeEngine();
     if (!this.#isRunning) return;
-    const hasListedTasks = this.#worker.start(tasks, lastContact).then(() => true);
-    // The managers must not assume that the tasks are still running, because others may depend on them.
-    if (
-      this.#unavailableBecause === undefined &&
-      !(await within(this.#options.clock, describeTimeoutMs, hasListedTasks))
-    ) {
-      this.#unavailableBecause = 'it has not reported the state of its containers yet';
-    }
+    await this.#describer.awaitListing(this.#worker.start(tasks, lastContact));
     if (!this.#isRunning) return;
     this.#removeIdentityListener = this.#options.identity.onChange(() => this.#session.reopen());
     this.#session.start();
-    this.#scheduleDescription();
+    // The description is sent only at the start of a session.
+    this.#describer.watch(() => this.#session.reopen());
   }
 
   /**
@@ -260,17 +139,14 @@ export class Agent {
    */
   async stop(end?: OrderlyEnd): Promise<void> {
     // Without the engine it is not known whether the tasks run, so the managers must not wait for them.
-    const hasEngine = this.#unavailableBecause === undefined && this.#unavailableTimer === undefined;
-    if (end === 'host' || (end && hasEngine)) {
+    if (end === 'host' || (end && this.#describer.isEngineAvailable)) {
       await announceEnd(end, this.#session, this.#options.clock, this.#log);
     }
     this.#isRunning = false;
     this.#removeIdentityListener();
-    for (const timer of this.#timers) timer.cancel();
-    this.#timers.clear();
-    this.#unavailableTimer?.cancel();
+    this.#describer.stop();
     this.#session.stop();
-    this.#execs.stop();
+    for (const stream of this.#streams) stream.stop();
     this.#worker.stop();
     this.#dockerSocket?.stop();
     this.#attachments?.stop();
@@ -330,7 +206,7 @@ export class Agent {
 
   /** The engine's last description; undefined when it never answered. */
   get engineDescription(): EngineDescription | undefined {
-    return this.#engine;
+    return this.#describer.engine;
   }
 
   /**
@@ -365,155 +241,21 @@ export class Agent {
     );
   }
 
-  #makeDataPlane(): DataPlane | undefined {
-    const { dataPlane, clock, random, log, dataDir, runDir, engine, onProgrammed } = this.#options;
-    if (dataPlane === undefined) return undefined;
-    const { networks } = this.#worker;
-    const folder = join(dataDir, 'agent');
-    const addressesInUse = async () => (await engine.addressesInUse?.()) ?? new Set<string>();
-    const attachments = new AttachmentRequests({
-      clock,
-      random,
-      log,
-      ready: (id) => plane.network(id),
-      onChange: () => plane.onAttachments(),
-      addressesInUse,
-      containersAt: async (addresses) => (await engine.containersAt?.(addresses)) ?? [],
-      onContainers: (containers) => dns.setContainers('others', containers),
-    });
-    const nodeId = (): string => this.#nodeId;
-    const { namesProgram: program } = dataPlane;
-    const dns =
-      program === undefined
-        ? new DnsServer({ clock, log })
-        : new DnsSupervisor({
-            ...{ program, clock, log, folder: runDir, version: packageVersion() },
-            onLost: () => plane.onNamesLost(),
-          });
-    const plane: DataPlane = new DataPlane({
-      ...dataPlane,
-      ...{ networks, clock, log, folder, nodeId, attachments, onProgrammed, dns },
-      managers: () => this.#remotes.list().map(({ address }) => address),
-      hasContainers: async (desired) =>
-        (await within(this.#options.clock, stopTimeoutMs, holdsContainers(desired, addressesInUse))) ?? true,
-    });
-    const namespaces = new ContainerNamespaces(dataPlane.kernel, log);
-    networks.useDataPlane(plane, new TaskResolvers(dns, new HostResolver(clock), namespaces), namespaces);
-    this.#attachments = attachments;
-    return plane;
-  }
-
-  #makeProxy(): ProxyDataPlane | undefined {
-    const { proxy, clock, log, dataDir, onProgrammed } = this.#options;
-    if (proxy === undefined) return undefined;
-    const nodeId = (): string => this.#nodeId;
-    return new ProxyDataPlane({ clock, log, folder: join(dataDir, 'agent'), nodeId, onProgrammed });
-  }
-
   #currentIdentity() {
     const held = this.#options.identity.current();
     if (held !== undefined) return held;
     throw new ShoalError('failed-precondition', 'this node has no certificate: it is not part of a cluster');
   }
 
-  #hostname(): string {
-    const { hostname } = this.#options;
-    return typeof hostname === 'string' ? hostname : hostname();
-  }
-
-  #node(): NodeForTasks {
-    return {
-      id: this.#nodeId,
-      hostname: this.#hostname(),
-      architecture: this.#engine?.platform.Architecture ?? '',
-      os: this.#engine?.platform.OS ?? '',
-      hasProxy: this.#options.proxy !== undefined,
-    };
-  }
-
-  #describe(): WireDescription {
-    const { identity, genericResources, dataPathAddress } = this.#options;
-    const description = describeNode({
-      hostname: this.#hostname(),
-      version: packageVersion(),
-      dataPathAddress,
-      dataPlane: this.#options.proxy ? 'proxy' : this.#dataPlane && 'vxlan',
-      dataPlaneMissing: this.#options.dataPlaneMissing,
-      encryption: this.#options.dataPlane?.encryption?.kind,
-      encryptionMissing: this.#options.dataPlane?.encryptionMissing,
-      dataPlaneLimits: this.#options.dataPlane?.limits ?? this.#options.proxy?.limits,
-      engine: this.#engine,
-      unavailableBecause: this.#unavailableBecause,
-      fullDisk: this.#fullDisk,
-      genericResources: genericResources ?? [],
-    });
-    const tlsInfo = identity.tlsInfo();
-    const whole: WireDescription = {
-      ...description,
-      ...(tlsInfo && { tls_info: wireTlsInfo(tlsInfo) }),
-    };
-    this.#sentDescription = JSON.stringify(whole);
-    return whole;
+  #onEngineEvent(event: EngineEvent): void {
+    if (event.kind === 'engine-back' || (event.kind === 'container' && event.action === 'start')) {
+      this.#dataPlane?.onEngine();
+    }
+    this.#describer.onEngineEvent(event);
   }
 
   #onMessage(message: WireSessionMessage): void {
     this.#lastMessage = message;
     for (const listener of [...this.#listeners]) listener(message);
-  }
-
-  #onEngineEvent(event: EngineEvent): void {
-    if (event.kind === 'engine-back' || (event.kind === 'container' && event.action === 'start')) {
-      this.#dataPlane?.onEngine();
-    }
-    if (event.kind === 'engine-back') {
-      this.#unavailableTimer?.cancel();
-      this.#unavailableTimer = undefined;
-      // Once the engine is reported as available the managers trust the tasks' statuses, so these must be
-      // acknowledged first.
-      const acknowledged = within(this.#options.clock, describeTimeoutMs, this.#reporter.acknowledged());
-      void Promise.all([this.#describeEngine(), acknowledged]).then(() => this.#sendChanges());
-    } else if (event.kind === 'engine-lost') {
-      this.#unavailableTimer ??= this.#options.clock.after(reportUnavailableMs, () => {
-        this.#unavailableTimer = undefined;
-        this.#unavailableBecause = event.reason;
-        this.#sendChanges();
-      });
-    }
-  }
-
-  /** Opens a new session when the node's description has changed, because it is sent only then. */
-  #sendChanges(): void {
-    const before = this.#sentDescription;
-    this.#describe();
-    if (this.#isRunning && this.#sentDescription !== before) this.#session.reopen();
-  }
-
-  async #describeEngine(): Promise<void> {
-    try {
-      const description = await within(
-        this.#options.clock,
-        describeTimeoutMs,
-        this.#options.engine.describe(),
-      );
-      if (description === undefined) throw new Error('the engine does not answer');
-      this.#engine = description;
-      this.#fullDisk = fullnessOf(description.disk, this.#fullDisk);
-      this.#unavailableBecause = undefined;
-    } catch (error) {
-      this.#unavailableBecause ??= this.#engine === undefined ? messageOf(error) : undefined;
-      this.#log.warn({ reason: messageOf(error) }, 'the container engine did not describe itself');
-    }
-  }
-
-  #scheduleDescription(): void {
-    const timer = this.#options.clock.after(describeEveryMs, () => {
-      this.#timers.delete(timer);
-      void this.#describeEngine().then(() => {
-        if (!this.#isRunning) return;
-        this.#sendChanges();
-        this.#scheduleDescription();
-      });
-    });
-    this.#timers.add(timer);
   }
 }

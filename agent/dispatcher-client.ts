@@ -2,17 +2,17 @@
  * The agent's side of the worker protocol: an interface, so that it can be simulated, and its gRPC
  * implementation. A client is one connection to one manager. It does not retry.
  */
-import type { ClientWritableStream, Metadata } from '@grpc/grpc-js';
+import type { ClientDuplexStream, ClientWritableStream, Metadata, ServiceDefinition } from '@grpc/grpc-js';
 import type { PublishLogsMessage } from '../proto/generated/docker/swarmkit/v1/PublishLogsMessage.ts';
-import type { CleanupItems } from '../proto/generated/shoal/v1/CleanupItems.ts';
-import type { EndpointsReport } from '../proto/generated/shoal/v1/EndpointsReport.ts';
-import type { EndpointsUpdate } from '../proto/generated/shoal/v1/EndpointsUpdate.ts';
-import type { ExecRequest__Output as ExecRequest } from '../proto/generated/shoal/v1/ExecRequest.ts';
-import type { HostRequest__Output as HostRequest } from '../proto/generated/shoal/v1/HostRequest.ts';
-import type { HostResponse } from '../proto/generated/shoal/v1/HostResponse.ts';
-import type { UsageReport } from '../proto/generated/shoal/v1/UsageReport.ts';
-import type { UsageSubscription__Output as UsageSubscription } from '../proto/generated/shoal/v1/UsageSubscription.ts';
-import { createChannel, type NodeIdentity, type RpcChannel } from '../proto/rpc/grpc.ts';
+import {
+  type AnswerOf,
+  loadPackage,
+  type MethodsOf,
+  type NodeIdentity,
+  type RequestOf,
+  type RpcChannel,
+  type ServiceName,
+} from '../proto/rpc/grpc.ts';
 import {
   fromGrpcError,
   heartbeatStreamHeader,
@@ -20,6 +20,7 @@ import {
   successorHeader,
 } from '../proto/rpc/grpc-status.ts';
 import { agentKeepalive } from '../proto/rpc/keepalive.ts';
+import { managerChannel } from '../proto/rpc/manager-channel.ts';
 import { messageOf, type ShoalError } from '../proto/runtime/errors.ts';
 import type { Clock } from '../proto/runtime/runtime.ts';
 import { HeartbeatStream } from './heartbeat-stream.ts';
@@ -28,7 +29,6 @@ import {
   type WireAssignments,
   type WireDescription,
   type WireSessionMessage,
-  type WireSubscription,
 } from './message-conversion.ts';
 import type { StatusUpdate } from './status-reporter.ts';
 
@@ -54,21 +54,16 @@ export interface SessionHandlers extends StreamHandlers<WireSessionMessage> {
 /** Whether the managers run Shoal or Docker Engine. */
 export type ManagerKind = 'shoal' | 'docker';
 
-/** A node's stream of endpoint updates, on which it also reports the revision that is programmed. */
-export interface EndpointsStream extends Stream {
-  report(report: EndpointsReport): void;
-}
+/** A gRPC method of the managers, such as 'Usage/Watch'. */
+export type MethodName = { [Name in ServiceName]: `${Name}/${keyof MethodsOf<Name> & string}` }[ServiceName];
+type DefinitionOf<Method> = Method extends `${infer Service extends ServiceName}/${infer Name}`
+  ? MethodsOf<Service>[Name & keyof MethodsOf<Service>]
+  : never;
+export type Sent<Method extends MethodName> = RequestOf<DefinitionOf<Method>>;
+export type Received<Method extends MethodName> = AnswerOf<DefinitionOf<Method>>;
 
-/** A node's stream of usage samples. */
-export interface UsageStream extends Stream {
-  report(report: UsageReport): void;
-}
-
-/** A node's stream of requests about its host. */
-export interface MaintenanceStream extends Stream {
-  respond(response: HostResponse): void;
-  /** Those of the items that the cluster needs. */
-  needed(items: CleanupItems): Promise<CleanupItems>;
+export interface DuplexStream<Message> extends Stream {
+  send(message: Message): void;
 }
 
 /** A stream of log lines to a manager. */
@@ -93,16 +88,13 @@ export interface DispatcherClient {
   heartbeat(sessionId: string, timeoutMs: number): Promise<number>;
   updateTaskStatus(sessionId: string, updates: StatusUpdate[]): Promise<void>;
   assignments(sessionId: string, handlers: StreamHandlers<WireAssignments>): Stream;
-  listenSubscriptions(handlers: StreamHandlers<WireSubscription>): Stream;
   publishLogs(): LogUpload;
-  /** Absent where there is no data plane. */
-  watchEndpoints?(handlers: StreamHandlers<EndpointsUpdate>): EndpointsStream;
-  /** Receives what to measure; absent where usage is not supported. */
-  watchUsage?(handlers: StreamHandlers<UsageSubscription>): UsageStream;
-  /** Receives the cleanup policy and checks of the host; absent where there is no host. */
-  watchMaintenance?(handlers: StreamHandlers<HostRequest>): MaintenanceStream;
-  /** Receives exec dispatches; absent where commands are not supported. */
-  listenExecs?(handlers: StreamHandlers<ExecRequest>): Stream;
+  /** Opens a stream. A method on which only the manager sends gets an empty request. */
+  openStream<Method extends MethodName>(
+    method: Method,
+    handlers: StreamHandlers<Received<Method>>,
+  ): DuplexStream<Sent<Method>>;
+  readonly call: RpcChannel['call'];
   /**
    * Announces that this daemon is about to stop, and its host with it when `hostStops`. Resolves with how
    * long the managers leave the node's tasks assigned, in ms. Rejects with 'not-supported' when the manager
@@ -116,15 +108,8 @@ export type ConnectDispatcher = (address: string, identity: NodeIdentity) => Dis
 
 /** Connects over gRPC, with TLS and the node's certificate. */
 export function grpcDispatcher(clock: Clock): ConnectDispatcher {
-  return (address, identity) => {
-    const channel = createChannel(address, {
-      identity,
-      roots: identity.rootsPem,
-      serverName: 'swarm-manager',
-      keepalive: agentKeepalive,
-    });
-    return new GrpcDispatcherClient(channel, clock);
-  };
+  return (address, identity) =>
+    new GrpcDispatcherClient(managerChannel(address, identity, agentKeepalive), clock);
 }
 
 interface ReadableCall<Message> {
@@ -193,10 +178,6 @@ class GrpcDispatcherClient implements DispatcherClient {
     return follow(this.#channel.client('Dispatcher').Assignments({ session_id: sessionId }), handlers);
   }
 
-  listenSubscriptions(handlers: StreamHandlers<WireSubscription>): Stream {
-    return follow(this.#channel.client('LogBroker').ListenSubscriptions({}), handlers);
-  }
-
   publishLogs(): LogUpload {
     let failure: ShoalError | undefined;
     let finish: () => void = () => {};
@@ -230,31 +211,19 @@ class GrpcDispatcherClient implements DispatcherClient {
     };
   }
 
-  watchEndpoints(handlers: StreamHandlers<EndpointsUpdate>): EndpointsStream {
-    const call = this.#channel.client('Endpoints').Watch();
-    const stream = follow(call, handlers);
-    return { ...stream, report: (report) => void call.write(report) };
+  openStream<Method extends MethodName>(
+    method: Method,
+    handlers: StreamHandlers<Received<Method>>,
+  ): DuplexStream<Sent<Method>> {
+    type Call = ClientDuplexStream<Sent<Method>, Received<Method>>;
+    const [service, name] = method.split('/') as [ServiceName, string];
+    const client = this.#channel.client(service) as unknown as Record<string, (request?: object) => Call>;
+    const { requestStream } = (loadPackage()[service].service as ServiceDefinition)[name]!;
+    const call = requestStream ? client[name]!() : client[name]!({});
+    return { ...follow(call, handlers), send: (message) => void call.write(message) };
   }
 
-  watchUsage(handlers: StreamHandlers<UsageSubscription>): UsageStream {
-    const call = this.#channel.client('Usage').Watch();
-    const stream = follow(call, handlers);
-    return { ...stream, report: (report) => void call.write(report) };
-  }
-
-  watchMaintenance(handlers: StreamHandlers<HostRequest>): MaintenanceStream {
-    const call = this.#channel.client('Maintenance').Watch();
-    return {
-      ...follow(call, handlers),
-      respond: (response) => void call.write(response),
-      needed: (items) =>
-        this.#channel.call('Maintenance', 'Needed', items, { deadline: this.#clock.now() + reportTimeoutMs }),
-    };
-  }
-
-  listenExecs(handlers: StreamHandlers<ExecRequest>): Stream {
-    return follow(this.#channel.client('Exec').Listen({}), handlers);
-  }
+  readonly call: RpcChannel['call'] = (...parameters) => this.#channel.call(...parameters);
 
   async announceEnd(
     sessionId: string,

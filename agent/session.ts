@@ -1,7 +1,7 @@
 /**
  * The agent's session with the managers. In: the managers' addresses, the node's description. Out: one
- * session at a time with the leader: heartbeats, assignments to the worker, status reports, requests for
- * logs. When it fails another one is opened at once, with another manager if necessary; tasks are not
+ * session at a time with the leader: heartbeats, assignments to the worker, status reports, the streams of
+ * agent-streams.ts. When it fails another one is opened at once, with another manager if necessary; tasks are not
  * affected. It retries for ever.
  *
  * A leader that does not answer is dead or busy. Its session is kept while other managers are asked for the
@@ -21,9 +21,9 @@ import {
 } from './dispatcher-client.ts';
 import { batchedWaitMs } from './heartbeat-stream.ts';
 import type { WireDescription, WireSessionMessage } from './message-conversion.ts';
+import type { AgentStream } from './reconnecting-stream.ts';
 import type { Remotes } from './remotes.ts';
 import type { StatusReporter } from './status-reporter.ts';
-import type { LogForwarder } from './streams/log-forwarder.ts';
 import type { Worker } from './tasks/assigned-tasks.ts';
 import type { KnownManager } from './tasks/task-store.ts';
 
@@ -64,20 +64,13 @@ export interface SessionOptions {
   readonly remotes: Remotes;
   readonly worker: Worker;
   readonly reporter: StatusReporter;
-  readonly logs: LogForwarder;
-  /** Notified of the start and end of each session with Shoal managers. */
-  readonly listeners: readonly SessionListener[];
+  readonly streams: readonly AgentStream[];
   readonly onMessage: (message: WireSessionMessage) => void;
   readonly onManagers: (managers: readonly KnownManager[]) => void;
   /** Called when a Shoal manager rejected the certificate. */
   readonly onCertificateRejected: () => void;
   /** Called when the leader has established that another host runs as this node. */
   readonly onDuplicate?: ((error: ShoalError) => void) | undefined;
-}
-
-export interface SessionListener {
-  connect(client: DispatcherClient): void;
-  disconnect(): void;
 }
 
 /** The session's state for `docker info`. */
@@ -89,7 +82,7 @@ export type SessionState =
 /** One connection to a manager. */
 interface Attempt {
   readonly client: DispatcherClient;
-  readonly streams: Stream[];
+  session: Stream | undefined;
   sessionId: string | undefined;
   managers: ManagerKind | undefined;
   timer: Timer | undefined;
@@ -194,7 +187,7 @@ export class Session {
     }
     const attempt: Attempt = {
       client,
-      streams: [],
+      session: undefined,
       sessionId: undefined,
       managers: undefined,
       timer: undefined,
@@ -203,16 +196,14 @@ export class Session {
     };
     this.#attempt = attempt;
     this.#awaitAnswer(attempt);
-    attempt.streams.push(
-      client.session(description(), {
-        onManagerKind: (kind) => {
-          attempt.managers = kind;
-          if (!attempt.hasEnded) worker.managersAre(kind);
-        },
-        onMessage: (message) => this.#onMessage(attempt, message),
-        onEnd: (error) => this.#fail(attempt, error ?? new ShoalError('unavailable', reasonOfEnd(error))),
-      }),
-    );
+    attempt.session = client.session(description(), {
+      onManagerKind: (kind) => {
+        attempt.managers = kind;
+        if (!attempt.hasEnded) worker.managersAre(kind);
+      },
+      onMessage: (message) => this.#onMessage(attempt, message),
+      onEnd: (error) => this.#fail(attempt, error ?? new ShoalError('unavailable', reasonOfEnd(error))),
+    });
   }
 
   /**
@@ -275,7 +266,7 @@ export class Session {
   }
 
   #establish(attempt: Attempt, sessionId: string): void {
-    const { log, remotes, worker, reporter, logs } = this.#options;
+    const { log, remotes, worker, reporter, streams } = this.#options;
     log.info({ manager: attempt.client.address }, 'session with the managers established');
     remotes.worked(attempt.client.address);
     this.#retryMs = firstRetryMs;
@@ -288,9 +279,7 @@ export class Session {
     // The new leader may not have what the previous one received, so all statuses are reported again.
     for (const { taskId, status } of worker.statuses()) reporter.report(taskId, status);
     reporter.connect((updates) => attempt.client.updateTaskStatus(sessionId, updates));
-    logs.connect(attempt.client);
-    if (attempt.managers !== 'shoal') return;
-    for (const listener of this.#options.listeners) listener.connect(attempt.client);
+    for (const stream of streams) stream.connect(attempt.client, attempt.managers);
   }
 
   #assign(attempt: Attempt, sessionId: string): void {
@@ -435,11 +424,10 @@ export class Session {
     attempt.timer?.cancel();
     if (attempt.sessionId !== undefined) {
       this.#options.reporter.connect(undefined);
-      this.#options.logs.disconnect();
-      for (const listener of this.#options.listeners) listener.disconnect();
+      for (const stream of this.#options.streams) stream.disconnect();
     }
     attempt.assignments?.cancel();
-    for (const stream of attempt.streams) stream.cancel();
+    attempt.session?.cancel();
     attempt.client.close();
   }
 }

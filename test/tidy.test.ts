@@ -302,6 +302,16 @@ describe('tidy', () => {
     );
   });
 
+  it('only the reconnecting stream opens streams of the agent', () => {
+    const openers = sources.filter(
+      (file) => file.path.startsWith('agent/') && /\.openStream\(/.test(code(file)),
+    );
+    assert.deepEqual(
+      openers.map((file) => file.path),
+      ['agent/reconnecting-stream.ts'],
+    );
+  });
+
   it('names no junk drawer', () => {
     const wrong = files.filter((file) => /(^|\/)(utils?|helpers?|common|misc)(\/|\.ts$)/.test(file.path));
     assert.deepEqual(

@@ -2,23 +2,25 @@
  * The agent's part in checking and cleaning its host. In: the leader's requests and cleanup policy. Out: measurements, and
  * the removal of unused images and containers. It has no timer while the policy is off and nothing is asked.
  */
+
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { HostDisk } from '../../proto/generated/shoal/v1/HostDisk.ts';
 import type { HostRequest__Output as HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
 import type { HostResponse } from '../../proto/generated/shoal/v1/HostResponse.ts';
+import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
-import type { DispatcherClient, MaintenanceStream } from '../dispatcher-client.ts';
+import type { Clock, Log } from '../../proto/runtime/runtime.ts';
 import { diskUseOf } from '../engine/disk-use.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { Kernel } from '../network/kernel/kernel.ts';
 import { runProbe } from '../network/probe/probe.ts';
+import { ReconnectingStream } from '../reconnecting-stream.ts';
 import { Cleaner } from './cleaner.ts';
 import { readFirewall } from './host-firewall.ts';
 import { ProbeCounter, sendProbes } from './port-probes.ts';
 
-const retryMs = 1_000;
+const callTimeoutMs = 10_000;
 
 export interface HostMaintenanceOptions {
   readonly engine: Pick<Engine, 'storage'>;
@@ -27,17 +29,16 @@ export interface HostMaintenanceOptions {
   /** The directory of the engine's images; undefined where it can't be seen. */
   readonly engineDir: () => string | undefined;
   readonly nodeId: () => string;
-  readonly certificatePem: () => string;
+  readonly identity: () => NodeIdentity;
   readonly clock: Clock;
   readonly log: Log;
 }
 
 export class HostMaintenance {
+  readonly stream: ReconnectingStream<'Maintenance/Watch'>;
   readonly #options: HostMaintenanceOptions;
   readonly #cleaner: Cleaner | undefined;
   readonly #counter: ProbeCounter | undefined;
-  #stream: MaintenanceStream | undefined;
-  #retry: Timer | undefined;
 
   constructor(options: HostMaintenanceOptions) {
     this.#options = options;
@@ -51,43 +52,27 @@ export class HostMaintenance {
         file: join(dataDir, 'agent', 'unused-images.json'),
         disk: () => diskUseOf(engineDir()),
         needed: (items) =>
-          this.#stream?.needed(items) ??
-          Promise.reject(new ShoalError('unavailable', 'the node is not connected to the leader')),
+          this.stream.connection?.client.call('Maintenance', 'Needed', items, {
+            deadline: clock.now() + callTimeoutMs,
+          }) ?? Promise.reject(new ShoalError('unavailable', 'the node is not connected to the leader')),
       });
-  }
-
-  connect(client: DispatcherClient): void {
-    this.disconnect();
-    this.#stream = client.watchMaintenance?.({
-      onMessage: (request) =>
-        void (request.policy ? this.#cleaner?.follow(request.policy) : this.#respond(request)),
-      onEnd: (error) => {
-        this.disconnect();
-        // Managers of older versions don't support it.
-        if (error?.code === 'not-supported') return;
-        this.#retry = this.#options.clock.after(retryMs, () => this.connect(client));
+    this.stream = new ReconnectingStream('Maintenance/Watch', options, {
+      onMessage: async (request, { send }) => {
+        if (request.policy) return this.#cleaner?.follow(request.policy);
+        const response = await this.#execute(request).catch((error) => ({ error: messageOf(error) }));
+        send({ ...response, id: request.id ?? 0 });
+      },
+      onClose: () => {
+        this.#cleaner?.pause();
+        void this.#counter?.stop();
       },
     });
   }
 
-  disconnect(): void {
-    this.#retry?.cancel();
-    this.#stream?.cancel();
-    this.#stream = undefined;
-    this.#cleaner?.pause();
-    void this.#counter?.stop();
-  }
-
-  async #respond(request: HostRequest): Promise<void> {
-    const stream = this.#stream;
-    const response = await this.#execute(request).catch((error) => ({ error: messageOf(error) }));
-    if (stream === this.#stream) stream?.respond({ ...response, id: request.id ?? 0 });
-  }
-
   async #execute(request: HostRequest): Promise<HostResponse> {
-    const { clock, dataPlane, certificatePem } = this.#options;
+    const { clock, dataPlane, identity } = this.#options;
     if (request.read_clock) return { now_ms: clock.now() };
-    if (request.read_state) return { disks: await this.#disks(), certificate_pem: certificatePem() };
+    if (request.read_state) return { disks: await this.#disks(), certificate_pem: identity().certificatePem };
     if (request.prune_images) return { removed_images: (await this.#cleaner?.pruneImages()) ?? 0 };
     if (request.send_probes) {
       const { probes = [] } = request.send_probes;

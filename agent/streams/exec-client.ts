@@ -8,7 +8,8 @@
 import type { ExecOrder__Output as ExecOrder } from '../../proto/generated/shoal/v1/ExecOrder.ts';
 import type { ExecReport } from '../../proto/generated/shoal/v1/ExecReport.ts';
 import { waitForDrain } from '../../proto/rpc/backpressure.ts';
-import { createChannel, type NodeIdentity } from '../../proto/rpc/grpc.ts';
+import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
+import { managerChannel } from '../../proto/rpc/manager-channel.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 
 /** The manager's orders; ends when the manager closes the connection. */
@@ -29,13 +30,7 @@ export type OpenExecStream = (address: string) => ExecStream;
 /** Connects over gRPC, with TLS and the node's certificate. */
 export function openGrpcExecStream(identity: () => NodeIdentity): OpenExecStream {
   return (address) => {
-    const current = identity();
-    const channel = createChannel(address, {
-      identity: current,
-      roots: current.rootsPem,
-      serverName: 'swarm-manager',
-      keepalive,
-    });
+    const channel = managerChannel(address, identity(), keepalive);
     const call = channel.client('Exec').Carry();
     let hasEnded = false;
     const onEnded = (): void => {

@@ -4,100 +4,67 @@
  * containers of tasks that are assigned to this node and have been started. When a manager closes the
  * connection its command keeps running, as with Docker Engine.
  */
+
 import type { Duplex } from 'node:stream';
 import type { ExecMake__Output as ExecMake } from '../../proto/generated/shoal/v1/ExecMake.ts';
 import type { ExecOrder__Output as ExecOrder } from '../../proto/generated/shoal/v1/ExecOrder.ts';
 import { waitForDrain } from '../../proto/rpc/backpressure.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, delay, type Log, type Timer } from '../../proto/runtime/runtime.ts';
-import { type DispatcherClient, reasonOfEnd, type Stream } from '../dispatcher-client.ts';
+import { delay } from '../../proto/runtime/runtime.ts';
 import type { EngineExecs } from '../engine/engine.ts';
-import type { WireTask } from '../message-conversion.ts';
+import { type AgentStream, ReconnectingStream } from '../reconnecting-stream.ts';
 import { type ExecStream, failureReport, type OpenExecStream } from './exec-client.ts';
+import type { TaskSource } from './task-source.ts';
 
-const retryMs = 1_000;
 /** An engine rejects a terminal's size for a moment after it has started the command. */
 const resizeAttempts = 5;
 const resizeAgainMs = 20;
 
-export interface ExecRunnerOptions {
+export interface ExecRunnerOptions extends TaskSource {
   readonly execs: EngineExecs;
   readonly dial: OpenExecStream;
-  readonly clock: Clock;
-  readonly log: Log;
-  /** Tasks of this node, with their containers once these have been started. */
-  readonly tasks: () => { readonly task: WireTask; readonly containerId: string | undefined }[];
 }
 
-export class ExecRunner {
-  readonly #options: ExecRunnerOptions;
-  readonly #streams = new Set<ExecStream>();
-  #stream: Stream | undefined;
-  #retry: Timer | undefined;
+/** The end of a session does not affect commands. When the agent stops, their connections close and they keep running. */
+export function execRequestStream(options: ExecRunnerOptions): AgentStream {
+  const streams = new Set<ExecStream>();
+  return new ReconnectingStream('Exec/Listen', options, {
+    onMessage({ exec_id: id, address }) {
+      if (id && address) void runCommand(options, streams, id, address);
+    },
+    onAgentStop() {
+      for (const stream of streams) stream.close();
+    },
+  });
+}
 
-  constructor(options: ExecRunnerOptions) {
-    this.#options = options;
+async function runCommand(
+  options: ExecRunnerOptions,
+  streams: Set<ExecStream>,
+  id: string,
+  address: string,
+): Promise<void> {
+  let stream: ExecStream;
+  try {
+    stream = options.dial(address);
+  } catch (error) {
+    options.log.warn(
+      { manager: address, reason: messageOf(error) },
+      'the manager that dispatched a command could not be contacted',
+    );
+    return;
   }
-
-  /** Receives exec dispatches from this manager from now on. Running commands are not affected. */
-  connect(client: DispatcherClient): void {
-    this.disconnect();
-    this.#stream = client.listenExecs?.({
-      onMessage: ({ exec_id: id, address }) => {
-        if (id && address) void this.#run(id, address);
-      },
-      onEnd: (error) => {
-        this.disconnect();
-        // Managers of older versions don't support it.
-        if (error?.code === 'not-supported') return;
-        this.#options.log.debug(
-          { reason: reasonOfEnd(error) },
-          'the stream of exec dispatches ended: it is opened again',
-        );
-        this.#retry = this.#options.clock.after(retryMs, () => this.connect(client));
-      },
-    });
-  }
-
-  disconnect(): void {
-    this.#retry?.cancel();
-    this.#retry = undefined;
-    this.#stream?.cancel();
-    this.#stream = undefined;
-  }
-
-  /** Closes all connections; the commands keep running. */
-  stop(): void {
-    this.disconnect();
-    for (const stream of [...this.#streams]) stream.close();
-  }
-
-  async #run(id: string, address: string): Promise<void> {
-    let stream: ExecStream;
-    try {
-      stream = this.#options.dial(address);
-    } catch (error) {
-      this.#options.log.warn(
-        { manager: address, reason: messageOf(error) },
-        'the manager that dispatched a command could not be contacted',
-      );
-      return;
-    }
-    this.#streams.add(stream);
-    const command = new RunningCommand(this.#options, stream);
-    try {
-      await stream.send({ hello: id });
-      for await (const order of stream) await command.execute(order);
-    } catch (error) {
-      this.#options.log.debug(
-        { manager: address, reason: messageOf(error) },
-        'the connection of a command was lost',
-      );
-    } finally {
-      command.leave();
-      this.#streams.delete(stream);
-      stream.close();
-    }
+  streams.add(stream);
+  const command = new RunningCommand(options, stream);
+  try {
+    await stream.send({ hello: id });
+    for await (const order of stream) await command.execute(order);
+  } catch (error) {
+    options.log.debug({ manager: address, reason: messageOf(error) }, 'the connection of a command was lost');
+  } finally {
+    command.leave();
+    streams.delete(stream);
+    stream.close();
   }
 }
 

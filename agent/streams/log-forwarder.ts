@@ -3,101 +3,45 @@
  * of every matching task on this node, past and (when followed) future ones, also of tasks that start later.
  * It buffers no lines: a slow reader slows down the engine.
  */
+
 import type { LogMessage } from '../../proto/generated/docker/swarmkit/v1/LogMessage.ts';
-import { assertNever, isShoalError, messageOf, type ShoalError } from '../../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
-import type { DispatcherClient, LogUpload, Stream } from '../dispatcher-client.ts';
+import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
+import type { LogUpload } from '../dispatcher-client.ts';
 import type { Engine, EngineLogLine, LogOptions } from '../engine/engine.ts';
 import { timestampOfText, type WireSubscription, type WireTask } from '../message-conversion.ts';
+import { type AgentStream, ReconnectingStream } from '../reconnecting-stream.ts';
+import type { TaskSource } from './task-source.ts';
 
-const retryMs = 1_000;
 const largestBatch = 200;
 /** Well below the 4 MiB that gRPC accepts in a message. */
 const largestBatchBytes = 1024 * 1024;
 
-export interface LogSources {
+export interface LogSources extends TaskSource {
   readonly engine: Engine;
-  readonly clock: Clock;
-  readonly log: Log;
   readonly nodeId: () => string;
-  /** Tasks of this node, with their containers once these have been started. */
-  readonly tasks: () => { task: WireTask; containerId: string | undefined }[];
   /** Calls the listener when the result of `tasks` may have changed; the function returned removes it. */
   readonly onTasks: (listener: () => void) => () => void;
 }
 
-type Connection =
-  | { readonly kind: 'none' }
-  | { readonly kind: 'listening'; readonly client: DispatcherClient; readonly stream: Stream }
-  | { readonly kind: 'waiting'; readonly client: DispatcherClient; readonly timer: Timer };
-
-export class LogForwarder {
-  readonly #sources: LogSources;
-  readonly #publications = new Map<string, Publication>();
-  #connection: Connection = { kind: 'none' };
-
-  constructor(sources: LogSources) {
-    this.#sources = sources;
-  }
-
-  /** Receives subscriptions from this manager from now on. */
-  connect(client: DispatcherClient): void {
-    this.disconnect();
-    this.#listen(client);
-  }
-
-  /** To be called when the session ended; stops all subscriptions. */
-  disconnect(): void {
-    const connection = this.#connection;
-    this.#connection = { kind: 'none' };
-    for (const publication of [...this.#publications.values()]) publication.cancel();
-    switch (connection.kind) {
-      case 'none':
-        return;
-      case 'listening':
-        connection.stream.cancel();
-        return;
-      case 'waiting':
-        connection.timer.cancel();
-        return;
-      default:
-        assertNever(connection);
-    }
-  }
-
-  #listen(client: DispatcherClient): void {
-    let isCurrent = true;
-    const stream = client.listenSubscriptions({
-      onMessage: (subscription) => this.#onSubscription(client, subscription),
-      onEnd: (error) => {
-        isCurrent = false;
-        this.#retryListening(client, error);
-      },
-    });
-    if (isCurrent) this.#connection = { kind: 'listening', client, stream };
-  }
-
-  #retryListening(client: DispatcherClient, error: ShoalError | undefined): void {
-    if (this.#connection.kind !== 'none' && this.#connection.client !== client) return;
-    this.#sources.log.debug(
-      { reason: error?.message ?? 'ended' },
-      'the log broker is not available: trying again',
-    );
-    const timer = this.#sources.clock.after(retryMs, () => this.#listen(client));
-    this.#connection = { kind: 'waiting', client, timer };
-  }
-
-  #onSubscription(client: DispatcherClient, subscription: WireSubscription): void {
-    const id = subscription.id ?? '';
-    if (subscription.close === true) {
-      this.#publications.get(id)?.cancel();
-      return;
-    }
-    if (this.#publications.has(id)) return;
-    const publication = new Publication(this.#sources, subscription, client.publishLogs());
-    this.#publications.set(id, publication);
-    void publication.done.then(() => this.#publications.delete(id));
-  }
+export function logStream(sources: LogSources): AgentStream {
+  const publications = new Map<string, Publication>();
+  return new ReconnectingStream('LogBroker/ListenSubscriptions', sources, {
+    worksWithDocker: true,
+    onMessage(subscription, { client }) {
+      const id = subscription.id ?? '';
+      if (subscription.close === true) {
+        publications.get(id)?.cancel();
+      } else if (!publications.has(id)) {
+        const publication = new Publication(sources, subscription, client.publishLogs());
+        publications.set(id, publication);
+        void publication.done.then(() => publications.delete(id));
+      }
+    },
+    // Lines are sent on streams of their own, which go on while this stream is opened again.
+    onSessionEnd() {
+      for (const publication of publications.values()) publication.cancel();
+    },
+  });
 }
 
 /** One active subscription. */

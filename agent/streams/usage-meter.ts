@@ -3,30 +3,27 @@
  * to the leader. In: the selected services and metrics, the engine's statistics, the tasks' Prometheus
  * metrics. Out: samples at the requested interval. It keeps only the previous values, to compute rates.
  */
+
+import type { UsageMetric__Output as UsageMetric } from '../../proto/generated/shoal/v1/UsageMetric.ts';
 import type { UsageSample } from '../../proto/generated/shoal/v1/UsageSample.ts';
 import type { UsageSubscription__Output as UsageSubscription } from '../../proto/generated/shoal/v1/UsageSubscription.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
+import type { Timer } from '../../proto/runtime/runtime.ts';
 import { parseSelector } from '../../proto/syntax/metric-selector.ts';
-import { type DispatcherClient, reasonOfEnd, type UsageStream } from '../dispatcher-client.ts';
 import type { EngineStats } from '../engine/engine.ts';
-import type { WireTask } from '../message-conversion.ts';
+import { ReconnectingStream } from '../reconnecting-stream.ts';
 import type { Scrape } from './metrics-scraper.ts';
 import { readMetric } from './prometheus-text.ts';
+import type { TaskSource } from './task-source.ts';
 import { UsageTotalsMeter } from './usage-totals-meter.ts';
 
-const retryMs = 1_000;
 const shortestPeriodMs = 500;
 /** How many tasks are measured at once. */
 const maxParallel = 8;
 
-export interface UsageMeterOptions {
+export interface UsageMeterOptions extends TaskSource {
   readonly meter: EngineStats;
   readonly scrape: Scrape;
-  readonly clock: Clock;
-  readonly log: Log;
-  /** Tasks of this node, with their containers once these have been started. */
-  readonly tasks: () => { readonly task: WireTask; readonly containerId: string | undefined }[];
 }
 
 interface CounterValue {
@@ -34,19 +31,17 @@ interface CounterValue {
   readonly value: number;
 }
 
-type Metric = NonNullable<NonNullable<UsageSubscription['services']>[number]['metrics']>[number];
-
 interface Measured {
   readonly taskId: string;
   readonly containerId: string;
-  readonly metrics: readonly Metric[];
+  readonly metrics: readonly UsageMetric[];
 }
 
 export class UsageMeter {
+  readonly stream: ReconnectingStream<'Usage/Watch'>;
   readonly #options: UsageMeterOptions;
   readonly #totals: UsageTotalsMeter;
-  #stream: UsageStream | undefined;
-  #metricsByService = new Map<string, readonly Metric[]>();
+  #metricsByService = new Map<string, readonly UsageMetric[]>();
   #periodMs = shortestPeriodMs;
   #timer: Timer | undefined;
   #isMeasuring = false;
@@ -57,35 +52,17 @@ export class UsageMeter {
   constructor(options: UsageMeterOptions) {
     this.#options = options;
     this.#totals = new UsageTotalsMeter(options, (services) =>
-      this.#stream?.report({ totals: { services } }),
+      this.stream.connection?.send({ totals: { services } }),
     );
-  }
-
-  /** Sends samples to this manager from now on. */
-  connect(client: DispatcherClient): void {
-    this.disconnect();
-    this.#stream = client.watchUsage?.({
-      onMessage: (services) => this.#onRequest(services),
-      onEnd: (error) => {
-        this.disconnect();
-        // Managers of older versions don't support it.
-        if (error?.code === 'not-supported') return;
-        this.#options.log.debug(
-          { reason: reasonOfEnd(error) },
-          'the stream of usage requests ended: it is opened again',
-        );
-        this.#timer = this.#options.clock.after(retryMs, () => this.connect(client));
+    this.stream = new ReconnectingStream('Usage/Watch', options, {
+      onMessage: (subscription) => this.#onRequest(subscription),
+      onClose: () => {
+        this.#totals.setPeriod(0);
+        this.#timer?.cancel();
+        this.#timer = undefined;
+        this.#metricsByService.clear();
       },
     });
-  }
-
-  disconnect(): void {
-    this.#totals.setPeriod(0);
-    this.#timer?.cancel();
-    this.#timer = undefined;
-    this.#stream?.cancel();
-    this.#stream = undefined;
-    this.#metricsByService.clear();
   }
 
   #onRequest({ period_ms: periodMs, services, totals_period_ms }: UsageSubscription): void {
@@ -116,8 +93,8 @@ export class UsageMeter {
     this.#previous = this.#next;
     this.#next = new Map();
     this.#isMeasuring = false;
-    if (samples.length > 0) this.#stream?.report({ samples });
-    if (this.#stream === undefined || this.#metricsByService.size === 0) return;
+    if (samples.length > 0) this.stream.connection?.send({ samples });
+    if (this.#metricsByService.size === 0) return;
     this.#timer?.cancel();
     this.#timer = this.#options.clock.after(this.#periodMs, () => void this.#measureAll());
   }
@@ -151,7 +128,7 @@ export class UsageMeter {
 
   async #readMetrics(
     containerId: string,
-    metrics: readonly Metric[],
+    metrics: readonly UsageMetric[],
   ): Promise<Pick<UsageSample, 'metrics' | 'problems'>> {
     const values: Record<string, number> = {};
     const problems: Record<string, string> = {};

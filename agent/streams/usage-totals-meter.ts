@@ -1,16 +1,13 @@
-/** Measures processor and memory of all tasks of this node, and reports the sum for each service. */
+/** Measures CPU and memory usage of all tasks of this node, and reports the sum for each service. */
+
 import type { UsageTotal } from '../../proto/generated/shoal/v1/UsageTotal.ts';
-import { type Clock, delay, type Timer } from '../../proto/runtime/runtime.ts';
+import { delay, type Timer } from '../../proto/runtime/runtime.ts';
 import type { EngineStats } from '../engine/engine.ts';
-import type { WireTask } from '../message-conversion.ts';
+import type { TaskSource } from './task-source.ts';
 
 const firstIntervalMs = 1_000;
 
-interface Options {
-  readonly meter: EngineStats;
-  readonly clock: Clock;
-  readonly tasks: () => { readonly task: WireTask; readonly containerId: string | undefined }[];
-}
+type Options = Omit<TaskSource, 'log'> & { readonly meter: EngineStats };
 
 interface Reading {
   readonly serviceId: string;
@@ -48,7 +45,7 @@ export class UsageTotalsMeter {
 
   async #measure(): Promise<void> {
     this.#isMeasuring = true;
-    // The use of the processor is the difference of two readings, so new containers are read twice.
+    // CPU usage is the difference of two readings, so new containers are read twice.
     const first = await this.#read((containerId) => !this.#previous.has(containerId));
     if (first.size > 0) await delay(this.#options.clock, firstIntervalMs);
     const before = new Map([...this.#previous, ...first]);

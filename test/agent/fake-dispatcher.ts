@@ -205,10 +205,12 @@ export class FakeManagers {
         for (const { task_id: taskId, status } of updates) this.reports.push({ taskId, status });
       },
       assignments: (_sessionId, handlers) => this.#assignments(own, handlers),
-      listenSubscriptions: (handlers) => {
-        if (own !== undefined) own.subscriptions = handlers;
-        return { cancel: () => {} };
+      openStream: (method, handlers) => {
+        if (own !== undefined && method === 'LogBroker/ListenSubscriptions')
+          own.subscriptions = handlers as StreamHandlers<WireSubscription>;
+        return { cancel: () => {}, send: () => {} };
       },
+      call: () => Promise.reject(new ShoalError('not-supported', 'no such method')),
       publishLogs: () => this.#upload(),
       announceEnd: async (_sessionId, hostStops) => {
         await answers();

@@ -73,13 +73,13 @@ describe('the usage of tasks', () => {
   let usage: UsageMeter;
 
   const client = {
-    watchUsage: (given: StreamHandlers<UsageSubscription>) => {
+    openStream: (_method: string, given: StreamHandlers<UsageSubscription>) => {
       handlers = given;
       return {
         cancel: () => {
           handlers = undefined;
         },
-        report: (report: { samples?: UsageSample[] }) => samples.push(...(report.samples ?? [])),
+        send: (report: { samples?: UsageSample[] }) => samples.push(...(report.samples ?? [])),
       };
     },
   } as unknown as DispatcherClient;
@@ -98,9 +98,9 @@ describe('the usage of tasks', () => {
         { task: { id: 'c', service_id: 'other' } as never, containerId: 'c2' },
       ],
     });
-    usage.connect(client);
+    usage.stream.connect(client, 'shoal');
   });
-  afterEach(() => usage.disconnect());
+  afterEach(() => usage.stream.disconnect());
 
   async function round(): Promise<UsageSample> {
     samples.length = 0;
@@ -149,7 +149,7 @@ describe('the usage of tasks', () => {
   it('is reported to the next leader, too', async () => {
     handlers!.onMessage({ period_ms: 5_000, services: [{ service_id: 'web' }] });
     await clock.run(1);
-    usage.connect(client);
+    usage.stream.connect(client, 'shoal');
     await clock.run(20_000);
     samples.length = 0;
     await clock.run(20_000);

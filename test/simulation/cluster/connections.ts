@@ -6,10 +6,11 @@
 import { unpack } from 'msgpackr';
 import type {
   ConnectDispatcher,
+  DuplexStream,
+  MethodName,
   SessionHandlers,
   Stream,
   StreamHandlers,
-  UsageStream,
 } from '../../../agent/dispatcher-client.ts';
 import {
   millisecondsOf,
@@ -198,7 +199,7 @@ export function dispatcherOver(
       } as StreamPipe<Message>;
       return opened(pipe, (server) => open(authorized(server), encoded));
     };
-    const watchUsage = (handlers: StreamHandlers<UsageSubscription>): UsageStream => {
+    const watchUsage = (handlers: StreamHandlers<UsageSubscription>): DuplexStream<UsageReport> => {
       const pipe = new StreamPipe<UsageSubscription>(network, self, to, handlers);
       let handle: DuplexHandle<UsageReport> | undefined;
       const { cancel } = opened(pipe, (server) => {
@@ -209,18 +210,21 @@ export function dispatcherOver(
         handle = watch;
         return watch;
       });
-      const report = (said: UsageReport): void =>
+      const send = (said: UsageReport): void =>
         network.carry(
           self.machine,
           to,
           () => handle?.report(said),
           () => {},
         );
-      return { cancel, report };
+      return { cancel, send };
+    };
+    /** The streams that are simulated. On all others the manager stays silent. */
+    const streams: Partial<Record<MethodName, (handlers: never) => DuplexStream<never>>> = {
+      'Usage/Watch': watchUsage,
     };
     return {
       address,
-      ...(directory.isMeasured ? { watchUsage } : {}),
       session: (description, handlers: SessionHandlers) =>
         stream<WireSessionMessage>('Session', handlers, (dispatcher, sink) => {
           if (directory.isMeasured) self.process.run(() => handlers.onManagerKind('shoal'));
@@ -247,7 +251,9 @@ export function dispatcherOver(
         stream('Assignments', handlers, (dispatcher, sink) =>
           dispatcher.assignments(nodeId, sessionId, sink as never),
         ),
-      listenSubscriptions: () => ({ cancel: () => {} }),
+      openStream: (method, handlers) =>
+        (streams[method]?.(handlers as never) as DuplexStream<unknown>) ?? { cancel() {}, send() {} },
+      call: () => Promise.reject(connectionRefused()),
       publishLogs: () => ({
         send: () => Promise.reject(connectionRefused()),
         close: () => Promise.resolve(),

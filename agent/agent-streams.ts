@@ -1,0 +1,25 @@
+import type { HostMaintenanceOptions } from './maintenance/maintenance.ts';
+import { HostMaintenance } from './maintenance/maintenance.ts';
+import { type EndpointsListener, endpointsStream } from './network/endpoints-watch.ts';
+import type { AgentStream } from './reconnecting-stream.ts';
+import { openGrpcExecStream } from './streams/exec-client.ts';
+import { execRequestStream } from './streams/exec-runner.ts';
+import { type LogSources, logStream } from './streams/log-forwarder.ts';
+import { httpScrape } from './streams/metrics-scraper.ts';
+import { UsageMeter } from './streams/usage-meter.ts';
+
+export interface StreamContext extends LogSources, Omit<HostMaintenanceOptions, 'engine'> {
+  /** Undefined where the node has neither a data plane nor a proxy. */
+  readonly endpoints: EndpointsListener | undefined;
+}
+
+export function agentStreams(context: StreamContext): AgentStream[] {
+  const { engine, clock, identity, endpoints } = context;
+  return [
+    logStream(context),
+    execRequestStream({ ...context, execs: engine.execs, dial: openGrpcExecStream(identity) }),
+    new HostMaintenance(context).stream,
+    new UsageMeter({ ...context, meter: engine.meter, scrape: httpScrape(clock) }).stream,
+    ...(endpoints ? [endpointsStream(endpoints, context)] : []),
+  ];
+}

@@ -1,0 +1,58 @@
+/** Assembles the node's networking: a data plane with its DNS server, or a proxy for published ports, or nothing. */
+import { join } from 'node:path';
+import { within } from '../proto/runtime/runtime.ts';
+import { packageVersion } from '../proto/runtime/version.ts';
+import type { AgentOptions } from './agent-options.ts';
+import { AttachmentRequests, holdsContainers } from './network/bridge/container-attachments.ts';
+import type { TaskNetworks } from './network/bridge/task-networks.ts';
+import { DataPlane } from './network/data-plane.ts';
+import { DnsServer } from './network/dns/dns-server.ts';
+import { DnsSupervisor } from './network/dns/dns-supervisor.ts';
+import { HostResolver } from './network/dns/host-resolver.ts';
+import { TaskResolvers } from './network/dns/task-resolvers.ts';
+import { ContainerNamespaces } from './network/kernel/container-namespaces.ts';
+import { ProxyDataPlane } from './network/proxy-data-plane.ts';
+import type { Remotes } from './remotes.ts';
+
+/** How long stopping waits for an engine that does not answer. */
+const stopTimeoutMs = 2_000;
+
+export function createNodeNetwork(
+  options: AgentOptions,
+  { networks, remotes, nodeId }: { networks: TaskNetworks; remotes: Remotes; nodeId: () => string },
+): { dataPlane?: DataPlane | ProxyDataPlane; attachments?: AttachmentRequests } {
+  const { dataPlane, proxy, clock, random, log, dataDir, runDir, engine, onProgrammed } = options;
+  const folder = join(dataDir, 'agent');
+  if (dataPlane === undefined) {
+    return proxy ? { dataPlane: new ProxyDataPlane({ clock, log, folder, nodeId, onProgrammed }) } : {};
+  }
+  const addressesInUse = async () => (await engine.addressesInUse?.()) ?? new Set<string>();
+  const attachments = new AttachmentRequests({
+    clock,
+    random,
+    log,
+    ready: (id) => plane.network(id),
+    onChange: () => plane.onAttachments(),
+    addressesInUse,
+    containersAt: async (addresses) => (await engine.containersAt?.(addresses)) ?? [],
+    onContainers: (containers) => dns.setContainers('others', containers),
+  });
+  const { namesProgram: program } = dataPlane;
+  const dns =
+    program === undefined
+      ? new DnsServer({ clock, log })
+      : new DnsSupervisor({
+          ...{ program, clock, log, folder: runDir, version: packageVersion() },
+          onLost: () => plane.onNamesLost(),
+        });
+  const plane: DataPlane = new DataPlane({
+    ...dataPlane,
+    ...{ networks, clock, log, folder, nodeId, attachments, onProgrammed, dns },
+    managers: () => remotes.list().map(({ address }) => address),
+    hasContainers: async (desired) =>
+      (await within(clock, stopTimeoutMs, holdsContainers(desired, addressesInUse))) ?? true,
+  });
+  const namespaces = new ContainerNamespaces(dataPlane.kernel, log);
+  networks.useDataPlane(plane, new TaskResolvers(dns, new HostResolver(clock), namespaces), namespaces);
+  return { dataPlane: plane, attachments };
+}
