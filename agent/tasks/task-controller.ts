@@ -22,7 +22,6 @@ import { type Action, type ContainerView, type DesiredTask, nextAction } from '.
 import { ProgressReporter } from './progress-reporter.ts';
 import { filesNamedBy, planFiles } from './secret-files.ts';
 import type { Semaphore } from './semaphore.ts';
-import { isWaiting, networkPrefix, unavailablePrefix } from './waiting-reasons.ts';
 
 const firstRetryMs = 250;
 const lastRetryMs = 5_000;
@@ -55,6 +54,8 @@ export class TaskController {
   readonly #listener: TaskListener;
   #task: WireTask;
   #status: AgentStatus;
+  /** What the last reason in the status was about. */
+  #waitsFor: 'engine' | 'network' | undefined;
   #desired: DesiredTask;
   #view: ContainerView;
   #isBusy = false;
@@ -444,7 +445,7 @@ export class TaskController {
     const status = this.#status;
     if (taskStateRank[state] < taskStateRank[status.state]) return;
     // While the engine is unavailable, that stays the reason why nothing happens.
-    const isStillUnavailable = this.#view === 'unknown' && !isTerminal(state) && isWaiting(status.err);
+    const isStillUnavailable = this.#view === 'unknown' && !isTerminal(state) && status.err !== '';
     this.#setStatus({ ...status, state, message, err: isStillUnavailable ? err || status.err : err });
   }
 
@@ -459,8 +460,7 @@ export class TaskController {
       'task waits for the engine or a network',
     );
     if (isShoalError(error, 'unavailable')) {
-      const prefix = error.details.network === undefined ? unavailablePrefix : networkPrefix;
-      this.#setUnavailable(messageOf(error), prefix);
+      this.#setUnavailable(messageOf(error), error.details.network === undefined ? 'engine' : 'network');
     }
     this.#isStale = true;
     this.#retry = this.#options.clock.after(this.#retryMs, () => {
@@ -470,17 +470,18 @@ export class TaskController {
     this.#retryMs = Math.min(this.#retryMs * 2, lastRetryMs);
   }
 
-  #setUnavailable(reason: string, prefix = unavailablePrefix): void {
-    const err = `${prefix}${reason}`;
+  #setUnavailable(reason: string, waitsFor: 'engine' | 'network' = 'engine'): void {
+    const err = `${waitsFor === 'engine' ? 'engine unavailable' : 'waiting for its network'}: ${reason}`;
     // For an unavailable engine the first reason is kept.
-    const isReported =
-      prefix === unavailablePrefix ? this.#status.err.startsWith(prefix) : this.#status.err === err;
-    if (isTerminal(this.#status.state) || isReported) return;
+    const isKept = waitsFor === 'engine' && this.#waitsFor === 'engine' && this.#status.err !== '';
+    this.#waitsFor = waitsFor;
+    if (isTerminal(this.#status.state) || isKept || this.#status.err === err) return;
     this.#setStatus({ ...this.#status, err });
   }
 
+  /** The error of a task that has not ended only says what it waits for. */
   #clearUnavailable(): void {
-    if (!isWaiting(this.#status.err)) return;
+    if (isTerminal(this.#status.state) || this.#status.err === '') return;
     this.#setStatus({ ...this.#status, err: '' });
   }
 }

@@ -2,6 +2,7 @@
  * The client's side of the HTTP API of the daemon that -H or SHOAL_HOST names. Errors of the API become ShoalErrors with
  * the daemon's message.
  */
+
 import { existsSync, readFileSync } from 'node:fs';
 import {
   type ClientRequest,
@@ -13,7 +14,8 @@ import { request as httpsRequest } from 'node:https';
 import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
-import { type ErrorCode, ShoalError } from '../../proto/runtime/errors.ts';
+import { errorCodeHeader, errorOfResponse } from '../../proto/api/http-errors.ts';
+import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import { watchForSilence } from './silent-daemon.ts';
 import { connectBySsh, parseSshHost, type SshHost } from './ssh-connection.ts';
@@ -269,34 +271,14 @@ function readCertificate(directory: string, name: string): Buffer {
   }
 }
 
-/** What Docker's clients expect before some messages. */
-const swarmKitPrefix = /^rpc error: code = \w+ desc = /;
-
 /** The error that a response reports. */
 async function errorOf(response: IncomingMessage): Promise<ShoalError> {
-  const status = response.statusCode ?? 0;
-  const message = messageOfBody(await readText(response), status);
-  return new ShoalError(codeOfStatus(status), withShoalCommands(message.replace(swarmKitPrefix, '')));
-}
-
-function codeOfStatus(status: number): ErrorCode {
-  if (status === 404) return 'not-found';
-  if (status === 409) return 'conflict';
-  if (status === 503) return 'unavailable';
-  return status >= 500 ? 'internal' : 'invalid-argument';
+  const { statusCode = 0, headers } = response;
+  const { code, message } = errorOfResponse(statusCode, headers[errorCodeHeader], await readText(response));
+  return new ShoalError(code, withShoalCommands(message));
 }
 
 /** The daemon's messages quote commands of `docker`; the user of this program types `shoal`. */
 function withShoalCommands(message: string): string {
   return message.replace(/(?<=["'`])docker (?=(?:swarm|node|service|stack|info|secret|config)\b)/g, 'shoal ');
-}
-
-function messageOfBody(text: string, status: number): string {
-  try {
-    const { message } = JSON.parse(text) as { message?: string };
-    if (message) return message;
-  } catch {
-    // Not JSON: the text itself is the message.
-  }
-  return text.trim() || `the daemon answered with status ${status}`;
 }

@@ -1,13 +1,13 @@
 /** shoal doctor: what will cause trouble in the cluster, with the commands against it. */
 
 import type { Command } from 'commander';
+import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import type { Service } from '../../proto/objects/objects.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
-import { retryOnConflict } from '../client/conflict-retry.ts';
 import type { ExaminedNode, ExaminedUser, Finding } from '../diagnosis/finding.ts';
 import { examine, uncheckedNote } from '../diagnosis/findings.ts';
 import { type AskedNode, machineFindings, ownAddressFindings } from '../diagnosis/machine-findings.ts';

@@ -1,6 +1,7 @@
 /** shoal node: the machines of the cluster. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Command } from 'commander';
+import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import {
   daemonVersionLabel,
   dataPlaneLabel,
@@ -14,7 +15,6 @@ import {
 import type { ClusterNode, NodeProblem, NodeSpec } from '../../proto/objects/objects.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { type Context, collect, filterQuery, forEach, listOptions } from '../client/command-context.ts';
-import { retryOnConflict } from '../client/conflict-retry.ts';
 import { parseChoice, parseLabels } from '../flags/value-parsers.ts';
 import { dockerNode } from '../output/docker-summary.ts';
 import { type InspectFlags, inspect, inspectOptions, labelLines } from '../output/inspect.ts';

@@ -1,5 +1,6 @@
 /** shoal swarm: create, join, leave and manage a cluster. */
 import type { Command } from 'commander';
+import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Cluster, ClusterNode } from '../../proto/objects/objects.ts';
 import {
   cleanupAfterLabel,
@@ -15,7 +16,6 @@ import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import type { Context } from '../client/command-context.ts';
-import { retryOnConflict } from '../client/conflict-retry.ts';
 import { askSecret } from '../client/secret-prompt.ts';
 import { parseBoolean, parseChoice, parseCount, parseDuration } from '../flags/value-parsers.ts';
 import { print, printNote } from '../output/output.ts';

@@ -1,6 +1,8 @@
 /** Passes a browser's requests on to the daemon, over the client's own kind of connection. */
+
 import type { IncomingMessage, RequestOptions, ServerResponse } from 'node:http';
 import { type Duplex, pipeline } from 'node:stream';
+import { errorCodeHeader } from '../../proto/api/http-errors.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { refuse, refuseUpgrade } from './browser-requests.ts';
 
@@ -21,8 +23,10 @@ export function forwardRequest(
   const forwarded = client.forward(
     optionsOf(request, path),
     (answer) => {
+      const code = answer.headers[errorCodeHeader];
       response.writeHead(answer.statusCode ?? 502, {
         'Content-Type': answer.headers['content-type'] ?? 'text/plain',
+        ...(code && { [errorCodeHeader]: code }),
       });
       response.flushHeaders();
       pipeline(answer, response, () => {});

@@ -9,7 +9,6 @@ import {
   engineDiskLabel,
   engineIdLabel,
   engineUnavailableLabel,
-  nodeLeftMessage,
 } from '../../proto/objects/node-labels.ts';
 import type { Service } from '../../proto/objects/objects.ts';
 import { type AgentCapability, hasCapability } from '../../proto/options/agent-capabilities.ts';
@@ -126,8 +125,8 @@ function nodeFindings(node: ExaminedNode, isMeasured: boolean): Finding[] {
   const add = (what: string | undefined, remedy: string): void => {
     if (what !== undefined && what !== '') findings.push({ where, what, remedy });
   };
-  if (Status.State === 'down' && Status.Message === nodeLeftMessage) {
-    add(nodeLeftMessage, `shoal node rm ${where}`);
+  if (Status.State === 'down' && Status.HasLeft) {
+    add(Status.Message, `shoal node rm ${where}`);
     return findings;
   }
   if (Status.RestartingUntil !== undefined) {

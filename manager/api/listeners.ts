@@ -3,6 +3,7 @@
  * TCP always has TLS, because full access to the API is root access to all nodes. A listener looks at
  * the first bytes of a connection before it is served as HTTP, because some connections are hijacked.
  */
+
 import { chmodSync, chownSync, existsSync, readFileSync, rmSync, statSync, unlinkSync } from 'node:fs';
 import http from 'node:http';
 import net from 'node:net';
@@ -12,6 +13,7 @@ import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Log } from '../../proto/runtime/runtime.ts';
 import type { ApiTls, TlsMaterial } from './access/api-tls.ts';
 import { registerPeer } from './access/connections.ts';
+import { refuseRequest } from './engine/engine-proxy.ts';
 import { refuseConnection } from './engine/hijack.ts';
 import type { Api } from './server.ts';
 
@@ -199,8 +201,12 @@ function serveHttp(api: Api): HttpConnections {
     { maxHeaderSize, requestTimeout: 0, headersTimeout, keepAliveTimeout: 0 },
     (request, response) => {
       if (isEnding) {
-        response.writeHead(503, { 'Content-Type': 'application/json', Connection: 'close' });
-        response.end(JSON.stringify({ message: 'this daemon is shutting down; ask another manager' }));
+        response.setHeader('Connection', 'close');
+        refuseRequest(
+          request,
+          response,
+          new ShoalError('unavailable', 'this daemon is shutting down; ask another manager'),
+        );
         return;
       }
       if (request.method !== 'GET' && request.method !== 'HEAD') {

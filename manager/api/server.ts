@@ -6,6 +6,7 @@
  * and messages; changes proposed through the host. The API makes no decisions about tasks, has no state of its own,
  * never returns a secret's data, and never ignores a field without a warning or an error.
  */
+
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import express, {
@@ -15,6 +16,7 @@ import express, {
   type Response,
   Router,
 } from 'express';
+import { errorResponse } from '../../proto/api/http-errors.ts';
 import { lockedMessage } from '../../proto/pki/credentials.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { TaskExec } from '../exec/task-exec.ts';
@@ -297,8 +299,8 @@ function versionFault({ major, minor }: { major: number; minor: number }): strin
   return undefined;
 }
 
-const respondNotFound: RequestHandler = (_request, response) => {
-  response.status(404).json({ message: 'page not found' });
+const respondNotFound: RequestHandler = () => {
+  throw new ShoalError('not-found', 'page not found');
 };
 
 function sendError(host: ApiHost): ErrorRequestHandler {
@@ -311,28 +313,28 @@ function sendError(host: ApiHost): ErrorRequestHandler {
       response.destroy();
       return;
     }
-    const status = statusOf(error);
+    const known = withCode(error);
+    const { status, headers, body } = errorResponse(known, 'internal');
     if (status === 403) scopeOf(request).record({ Result: 'refused', Reason: messageOf(error) });
-    if (status === 500 && !isShoalError(error)) {
+    if (!isShoalError(known)) {
       host.log.error(
         { method: request.method, path: request.path, error: stackOf(error) },
         'a request failed',
       );
     }
-    response.status(status).json({ message: messageFor(error, status) });
+    response.writeHead(statusOf(error) ?? status, headers).end(body);
   };
 }
 
 /** Express and its body parser throw errors with a status of their own. */
-function statusOf(error: unknown): number {
-  if (isShoalError(error)) return error.httpStatus;
+function statusOf(error: unknown): number | undefined {
   const status: unknown = (error as { status?: unknown } | undefined)?.status;
-  return typeof status === 'number' && status >= 400 && status < 600 ? status : 500;
+  return typeof status === 'number' && status >= 400 && status < 500 ? status : undefined;
 }
 
-function messageFor(error: unknown, status: number): string {
-  if (status === 413) return tooLarge;
-  return messageOf(error);
+function withCode(error: unknown): unknown {
+  if (statusOf(error) === 413) return new ShoalError('too-large', tooLarge);
+  return statusOf(error) ? new ShoalError('invalid-argument', messageOf(error)) : error;
 }
 
 function stackOf(error: unknown): string {

@@ -5,7 +5,7 @@
  * runs on the leader only.
  */
 import type { NodeId } from '../../proto/objects/ids.ts';
-import { nodeLeftMessage } from '../../proto/objects/node-labels.ts';
+
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { restartGraceMsOf } from '../../proto/options/cluster-settings.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
@@ -72,11 +72,11 @@ export class NodeRestarts {
     const { store, propose, dispatcher, clock, log } = this.#options;
     const graceMs = hostStops ? 0 : restartGraceMsOf(store.cluster()?.Spec);
     if (!hostStops && graceMs === 0) return 0;
-    const Message = leaves ? nodeLeftMessage : 'its host shuts down';
+    const Message = leaves ? 'it has left the swarm' : 'its host shuts down';
     await dispatcher.leave(nodeId, sessionId, () => {
       const Addr = store.get('node', nodeId)?.Status.Addr ?? '';
       const Status = hostStops
-        ? ({ State: 'down', Message, Addr } as const)
+        ? ({ State: 'down', Message, Addr, ...(leaves && { HasLeft: true as const }) } as const)
         : restartingStatus(Addr, clock.now() + graceMs);
       return propose([{ op: 'merge', kind: 'node', id: nodeId, fields: { Status } }]);
     });

@@ -111,7 +111,8 @@ function endReason({ Status: { State, Err } }: Task): Reason {
 export function reasonForList(view: View, task: Task, now: number): string {
   if (task.Status.Err) return task.Status.Err;
   const isQuick = isRecent(Date.parse(task.Status.Timestamp), quickStepMs, now);
-  const waits = task.DesiredState === 'ready' || /^waiting/.test(task.Status.Message);
+  const isSlowStart = task.Status.State === 'starting' && !stepWords.has(task.Status.Message);
+  const waits = task.DesiredState === 'ready' || isSlowStart;
   const isSteady = task.Status.State === 'running' && task.DesiredState === 'running';
   return isQuick && !waits && !isSteady ? '' : reasonOf(view, task, now);
 }

@@ -64,7 +64,7 @@ export function rollOut(context: ServiceContext, plans: readonly SlotRepair[]): 
   const failed = failureToActOn(slots, settings);
   if (failed) return { changes: [actOnFailure(context, failed, settings)] };
   const unmet = slots.some(isUntried) ? unmetDependencies(view, service, true) : [];
-  const message = unmet[0] ?? progressMessage(service);
+  const message = unmet[0] ?? updatingMessage;
   if (service.UpdateStatus && service.UpdateStatus.Message !== message && mayChangeMessage(service)) {
     return { changes: [setStatus(service, service.UpdateStatus.State, message)] };
   }
@@ -75,13 +75,6 @@ export function rollOut(context: ServiceContext, plans: readonly SlotRepair[]): 
 }
 
 const updatingMessage = 'update in progress';
-const waitingPrefix = 'waiting for dependency ';
-const rolledBackPrefix = 'update rolled back';
-
-function progressMessage(service: Service): string {
-  const message = service.UpdateStatus?.Message ?? '';
-  return message.startsWith(waitingPrefix) ? updatingMessage : message;
-}
 
 /** A rollback's message gives its reason and must not be overwritten. */
 function mayChangeMessage(service: Service): boolean {
@@ -219,13 +212,13 @@ function actOnFailure(context: ServiceContext, failed: Task, settings: Settings)
         RevisionID: PreviousRevisionID,
         At: new Date(now).toISOString(),
         By: 'the managers',
-        What: `${rolledBackPrefix} ${cause}`,
+        What: `update rolled back ${cause}`,
       }),
     },
     UpdateStatus: {
       State: 'rollback_started',
       StartedAt: new Date(now).toISOString(),
-      Message: `${rolledBackPrefix} ${cause}`,
+      Message: `update rolled back ${cause}`,
     },
   };
   return { op: 'update', kind: 'service', object: rolledBack };
@@ -303,8 +296,8 @@ function complete(
   if (completeAt > now) return { changes: [], wakeAt: completeAt };
   const { State, Message = '' } = service.UpdateStatus ?? {};
   const isRollback = State === 'rollback_started';
-  // The rollback may complete before anyone has read its reason.
-  const why = Message.startsWith(rolledBackPrefix) ? ` (${Message})` : '';
+  // An automatic rollback, which leaves no previous spec, may complete before anyone has read its reason.
+  const why = service.PreviousSpec === undefined ? ` (${Message})` : '';
   const CompletedAt = new Date(now).toISOString();
   return {
     changes: [

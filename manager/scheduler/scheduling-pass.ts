@@ -7,7 +7,7 @@
  */
 import type { Task } from '../../proto/objects/objects.ts';
 import type { Change } from '../model/change.ts';
-import { blockedReason } from '../model/services/blocked-replacement.ts';
+import { blockedReason, isBlockedByReplaced } from '../model/services/blocked-replacement.ts';
 import type { View } from '../model/view.ts';
 import type { NodeTable } from './node-table.ts';
 import { PlacementAttempt } from './placement.ts';
@@ -155,11 +155,12 @@ export class SchedulingPass {
     if (reason === undefined) return [];
     const Timestamp = new Date(now).toISOString();
     return current.flatMap((task): Change[] => {
-      const Err = attempt.isBlockedInSlot(group, task) ? blockedReason(reason) : reason;
-      if (task.Status.Err === Err) return [];
-      return [
-        { op: 'merge', kind: 'task', id: task.ID, fields: { Status: { ...task.Status, Timestamp, Err } } },
-      ];
+      const isBlocked = attempt.isBlockedInSlot(group, task);
+      const Err = isBlocked ? blockedReason(reason) : reason;
+      if (task.Status.Err === Err && isBlocked === isBlockedByReplaced(task)) return [];
+      const { BlockedAt: _, ...rest } = task.Status;
+      const Status = { ...rest, Timestamp, Err, ...(isBlocked && { BlockedAt: Timestamp }) };
+      return [{ op: 'merge', kind: 'task', id: task.ID, fields: { Status } }];
     });
   }
 

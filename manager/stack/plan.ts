@@ -36,9 +36,6 @@ import { withDeployment } from './deployments.ts';
 
 const engineNetworks = new Set(['host', 'none', 'bridge']);
 
-/** SwarmKit's error prefix, which is removed when a message has a file and a line. */
-const swarmKitPrefix = /^rpc error: code = \w+ desc = /;
-
 /** Additional checks of specs. They throw a ShoalError. */
 export interface SpecChecks {
   service(spec: ServiceSpec): void;
@@ -416,7 +413,7 @@ class Plan {
       check();
     } catch (error) {
       if (!isShoalError(error)) throw error;
-      this.#problem(error.code, kind, name, error.message.replace(swarmKitPrefix, ''));
+      this.#problem(error.code, kind, name, error.message);
     }
   }
 

@@ -31,6 +31,8 @@ export interface ServiceRow {
   Update: (Pick<objects.UpdateStatus, 'State' | 'Message'> & { Done: number }) | undefined;
   Cron: CronRow | undefined;
   Autoscale: string | undefined;
+  /** Whether Reason is the last failure of a task. Daemons of 0.2.0 don't send it. */
+  HasFailed?: boolean;
   Reason: string | undefined;
 }
 

@@ -31,6 +31,3 @@ export const dataPathLabel = 'shoal.data-path.address';
 
 /** The version of the node's daemon; absent on stock engines and older daemons. */
 export const daemonVersionLabel = 'shoal.version';
-
-/** The status message of a node that has run `swarm leave`. */
-export const nodeLeftMessage = 'it has left the swarm';

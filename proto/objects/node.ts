@@ -79,6 +79,8 @@ export interface ClusterNode extends Meta<NodeId> {
     Addr: string;
     /** RFC 3339. The daemon announced its restart: its tasks stay until then, State is disconnected. */
     RestartingUntil?: string;
+    /** The node is down because it has run `swarm leave`. */
+    HasLeft?: true;
   };
   /**
    * How far a manager's clock is ahead of the leader's, in ms, if more than a second apart. Kept by the

@@ -11,6 +11,11 @@ export interface TaskStatus {
   Message: string;
   /** Why the task waits, was rejected or failed, in words. */
   Err?: string;
+  /**
+   * The Timestamp of the status in which the scheduler found that only the replaced task is in the way. Other writers
+   * copy the field but change Timestamp, so it does not apply to their statuses. The API does not return it.
+   */
+  BlockedAt?: string;
   ContainerStatus?: { ContainerID: string; PID: number; ExitCode: number };
   PortStatus?: { Ports?: PortConfig[] };
 }

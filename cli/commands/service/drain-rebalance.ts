@@ -1,10 +1,10 @@
 /** Maintenance: node drain and service rebalance. */
 import type { Command } from 'commander';
+import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { ClusterNode, NodeSpec, Service, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import type { Context } from '../../client/command-context.ts';
-import { retryOnConflict } from '../../client/conflict-retry.ts';
 import { print, printNote } from '../../output/output.ts';
 
 const pollIntervalMs = 250;

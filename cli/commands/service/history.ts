@@ -1,9 +1,9 @@
 /** shoal service history and shoal stack history, and the rollback to a revision. */
 import type { Command } from 'commander';
+import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { type Context, listOptions } from '../../client/command-context.ts';
-import { retryOnConflict } from '../../client/conflict-retry.ts';
 import { type Column, type ListOptions, printList } from '../../output/output.ts';
 
 const columns: readonly Column<HistoryEntry>[] = [

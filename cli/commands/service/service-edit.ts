@@ -1,9 +1,9 @@
 /** Reads a service, changes its spec, writes it back and waits until it has converged: what commands that change one share. */
 import type { Command } from 'commander';
+import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { PlannedService } from '../../../proto/api/services.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import type { Context } from '../../client/command-context.ts';
-import { retryOnConflict } from '../../client/conflict-retry.ts';
 import { waitForService } from '../../output/convergence-progress.ts';
 import { print, printNote } from '../../output/output.ts';
 import { printServices } from '../../output/plan-summary.ts';

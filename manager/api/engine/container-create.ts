@@ -12,7 +12,7 @@ import { macAddressOf } from '../../../proto/syntax/ip-address.ts';
 import type { ApiHost, ContainerNetwork } from '../api-host.ts';
 import type { EngineClient, EngineResponse } from './engine-client.ts';
 import type { EngineNetwork } from './engine-networks.ts';
-import { proxyRequest } from './engine-proxy.ts';
+import { proxyRequest, refuseRequest } from './engine-proxy.ts';
 
 /** More than any container's configuration needs. */
 const maximumBodyBytes = 4 * 1024 * 1024;
@@ -74,7 +74,11 @@ export async function createContainer(
     send(response, answer.status, answer.json);
   } catch (error) {
     for (const { release } of attached.values()) release();
-    send(response, isShoalError(error) ? error.httpStatus : 500, { message: messageOf(error) });
+    refuseRequest(
+      request,
+      response,
+      isShoalError(error) ? error : new ShoalError('internal', messageOf(error)),
+    );
   }
 }
 

@@ -4,9 +4,11 @@
  * disconnects, the request to the engine is aborted. Headers that concern one connection only (RFC 9110, 7.6.1) are
  * not forwarded.
  */
+
 import http, { type IncomingMessage, type ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream';
-import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
+import { errorResponse } from '../../../proto/api/http-errors.ts';
+import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Log } from '../../../proto/runtime/runtime.ts';
 import type { EngineClient } from './engine-client.ts';
 
@@ -107,12 +109,8 @@ function forwardedHeaders(raw: readonly string[], dropped: readonly string[] = [
 
 export function refuseRequest(request: IncomingMessage, response: ServerResponse, error: unknown): void {
   if (response.headersSent || response.destroyed) return;
-  const text = `${JSON.stringify({ message: messageOf(error) })}\n`;
+  const { status, headers, body } = errorResponse(error, 'unavailable');
   // The rest of the body would be read as the next request.
   if (!request.complete) response.shouldKeepAlive = false;
-  response.writeHead(isShoalError(error) ? error.httpStatus : 503, {
-    'Content-Type': 'application/json',
-    'Content-Length': Buffer.byteLength(text),
-  });
-  response.end(text);
+  response.writeHead(status, headers).end(body);
 }

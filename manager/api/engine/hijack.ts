@@ -8,9 +8,10 @@
  * Engine 20.10 keeps its side of an `attach` whose client was killed open until the container ends, whether the
  * client was connected directly or through shoald.
  */
-import type { IncomingMessage } from 'node:http';
+
+import { type IncomingMessage, STATUS_CODES } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
+import { errorResponse } from '../../../proto/api/http-errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import type { EngineClient } from './engine-client.ts';
 
@@ -122,11 +123,10 @@ function withConnectionClose(head: Buffer): Buffer {
 
 /** Responds with an error on a connection that no HTTP server handles, and ends it. */
 export function refuseConnection(client: Duplex, error: unknown): void {
-  const text = `${JSON.stringify({ message: messageOf(error) })}\n`;
-  const status = isShoalError(error) ? error.httpStatus : 503;
-  const words = { 501: 'Not Implemented', 503: 'Service Unavailable' }[status] ?? 'Error';
+  const { status, headers, body } = errorResponse(error, 'unavailable');
+  const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
   client.end(
-    `HTTP/1.1 ${status} ${words}\r\nContent-Type: application/json\r\nContent-Length: ${Buffer.byteLength(text)}\r\nConnection: close\r\n\r\n${text}`,
+    `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\n${lines.join('')}Connection: close\r\n\r\n${body}`,
   );
   client.resume();
 }

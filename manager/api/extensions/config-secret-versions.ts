@@ -3,6 +3,7 @@
  * /configs/ID/rollback, and the same for secrets. Docker's API has neither: its update changes labels only.
  */
 import { type Request, type Response, Router } from 'express';
+import { asSwarmError } from '../../../proto/api/http-errors.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import {
   type DataKind,
@@ -13,7 +14,7 @@ import {
 } from '../../model/services/config-secret-versions.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
-import { asSwarmError, idMaker, jsonBody, managedCluster, pathOf } from '../http/request.ts';
+import { idMaker, jsonBody, managedCluster, pathOf } from '../http/request.ts';
 import { checkConfig, checkSecret } from '../validation/spec-validation.ts';
 
 /** How often a rotation is retried when one of its services changed at the same time. */

@@ -1,6 +1,7 @@
 /** /services/{id}/history, /stacks/{name}/history and rollbacks to an entry of either. Not part of Docker's API. */
 
 import { Router } from 'express';
+import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { updateServiceChanges } from '../../model/services/service-changes.ts';
@@ -8,16 +9,7 @@ import { deploymentsOf, inferredDeployments } from '../../stack/deployments.ts';
 import { rollBackStack } from '../../stack/rollback.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
-import {
-  authorOf,
-  commit,
-  idMaker,
-  managedCluster,
-  pathOf,
-  query,
-  swarmError,
-  versionOf,
-} from '../http/request.ts';
+import { authorOf, commit, idMaker, managedCluster, pathOf, query, versionOf } from '../http/request.ts';
 import { acceptServiceSpec, checkAllowed } from '../validation/spec-validation.ts';
 import { stackSummaryAnswer } from './stacks.ts';
 

@@ -185,7 +185,7 @@ export function taskResponse(view: View, task: Task, now: number): ResponseObjec
     RevisionID,
     NetworksAttachments,
     AssignedGenericResources,
-    Status,
+    Status: { BlockedAt: _blocked, ...Status },
     Slot,
     JobIteration,
     ...shown

@@ -6,11 +6,12 @@
 import type { IncomingMessage } from 'node:http';
 import { TLSSocket } from 'node:tls';
 import type { Request } from 'express';
+import { asSwarmError } from '../../../proto/api/http-errors.ts';
 import type { AuditRecord, Caller } from '../../../proto/objects/access.ts';
 import { type Id, newId } from '../../../proto/objects/ids.ts';
 import { type Labels, stackLabel } from '../../../proto/objects/objects.ts';
 import { lockedMessage } from '../../../proto/pki/credentials.ts';
-import { assertNever, type ErrorCode, isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { assertNever, ShoalError } from '../../../proto/runtime/errors.ts';
 import { hasStack, outsideOfStacks } from '../../model/access/ownership.ts';
 import type { Change } from '../../model/change.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
@@ -91,30 +92,6 @@ function clusterOf(host: ApiHost): ManagedCluster {
     default:
       return assertNever(membership);
   }
-}
-
-/** SwarmKit's names of error codes, as in the messages that Docker passes on. */
-const swarmKitCodes: Partial<Record<ErrorCode, string>> = {
-  'invalid-argument': 'InvalidArgument',
-  'not-found': 'NotFound',
-  'already-exists': 'AlreadyExists',
-  'failed-precondition': 'FailedPrecondition',
-  'in-use': 'InvalidArgument',
-  'out-of-sequence': 'Unknown',
-  'not-supported': 'Unimplemented',
-};
-
-/** An error that SwarmKit's managers would return, with the prefix that Docker's messages then have. */
-export function swarmError(code: ErrorCode, message: string): ShoalError {
-  const name = swarmKitCodes[code];
-  return new ShoalError(code, name ? `rpc error: code = ${name} desc = ${message}` : message);
-}
-
-/** A thrown ShoalError in the form of swarmError; other errors unchanged. */
-export function asSwarmError(error: unknown): unknown {
-  return isShoalError(error) && !error.message.startsWith('rpc error:') && swarmKitCodes[error.code]
-    ? swarmError(error.code, error.message)
-    : error;
 }
 
 /** Commits changes. Errors have the form of swarmError. */

@@ -1,5 +1,6 @@
 /** /networks: the networks of the cluster and of this node's engine in one list. */
 import { type Request, type Response, Router } from 'express';
+import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { NetworkId } from '../../../proto/objects/ids.ts';
 import { type Network, type NetworkSpec, networkIdLabel } from '../../../proto/objects/objects.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -38,7 +39,6 @@ import {
   requestedVersion,
   requireOwnStack,
   strictFlag,
-  swarmError,
 } from '../http/request.ts';
 import { type NetworkCreateRequest, readNetworkCreate } from '../validation/cluster-schema.ts';
 import { checkNetwork } from '../validation/network-validation.ts';

@@ -1,5 +1,6 @@
 /** /nodes */
 import { type Request, Router } from 'express';
+import { swarmError } from '../../../proto/api/http-errors.ts';
 import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode, NodeAvailability, NodeRole, NodeSpec } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
@@ -18,15 +19,7 @@ import {
 import { streamList } from '../http/json-stream.ts';
 import { lookupNode } from '../http/lookup.ts';
 import { nodeResponse } from '../http/object-responses.ts';
-import {
-  commit,
-  looseFlag,
-  managedCluster,
-  pathOf,
-  specBody,
-  swarmError,
-  versionOf,
-} from '../http/request.ts';
+import { commit, looseFlag, managedCluster, pathOf, specBody, versionOf } from '../http/request.ts';
 import { readNodeSpec } from '../validation/cluster-schema.ts';
 
 const roles: readonly NodeRole[] = ['worker', 'manager'];

@@ -1,5 +1,6 @@
 /** /secrets and /configs: the same routes and rules for both kinds; `differences` lists what differs. */
 import { type Request, Router } from 'express';
+import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { ConfigId, SecretId } from '../../../proto/objects/ids.ts';
 import type { Config, ConfigSpec, Secret, SecretSpec } from '../../../proto/objects/objects.ts';
 import { type Change, newMeta } from '../../model/change.ts';
@@ -25,7 +26,6 @@ import {
   managedCluster,
   pathOf,
   specBody,
-  swarmError,
   versionOf,
 } from '../http/request.ts';
 import { readConfigSpec, readSecretSpec } from '../validation/cluster-schema.ts';

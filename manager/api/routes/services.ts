@@ -1,5 +1,6 @@
 /** /services */
 import { type Request, Router } from 'express';
+import { asSwarmError, swarmError } from '../../../proto/api/http-errors.ts';
 import type { Service, ServiceMode } from '../../../proto/objects/objects.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
 import { cronOptions } from '../../../proto/options/service-options.ts';
@@ -31,7 +32,6 @@ import { downNodes, serviceJson, serviceResponse, statusOf, withDefaults } from 
 import { planOf } from '../http/plans.ts';
 import {
   apiVersion,
-  asSwarmError,
   authorOf,
   commit,
   idMaker,
@@ -43,7 +43,6 @@ import {
   requireOwnStack,
   specBody,
   strictFlag,
-  swarmError,
   versionOf,
 } from '../http/request.ts';
 import { inheritedCredentials, registryAuthOf, withCredentials } from '../validation/registry-credentials.ts';

@@ -1,5 +1,6 @@
 /** /swarm: the cluster's settings, and this node's membership in it. */
 import { type Request, Router } from 'express';
+import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { Cluster, Labels, SwarmSpec } from '../../../proto/objects/objects.ts';
 import { checkClusterSettings } from '../../../proto/options/cluster-settings.ts';
 import { allowLabel, readGrants } from '../../../proto/options/privilege-grants.ts';
@@ -22,7 +23,6 @@ import {
   query,
   specBody,
   strictFlag,
-  swarmError,
   versionOf,
 } from '../http/request.ts';
 import {

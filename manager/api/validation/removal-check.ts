@@ -1,8 +1,9 @@
 /** Finds what still uses an object that is to be removed. */
+
+import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { Network, Service } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import type { View } from '../../model/view.ts';
-import { swarmError } from '../http/request.ts';
 
 /** Throws, in Docker's words, when services use the secret or config. */
 export function refuseUsedData(what: 'secret' | 'config', name: string, users: readonly Service[]): void {

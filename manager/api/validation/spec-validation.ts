@@ -3,6 +3,7 @@
  * control API. A spec that passes is ready to be stored, with its networks resolved to ids.
  */
 import { isIP } from 'node:net';
+import { asSwarmError, swarmError } from '../../../proto/api/http-errors.ts';
 import {
   isIngressPort,
   mostPorts,
@@ -38,7 +39,6 @@ import { scaleFault } from '../../model/services/replica-count.ts';
 import type { View } from '../../model/view.ts';
 import { lookup } from '../http/lookup.ts';
 import { predefinedNetworks } from '../http/object-responses.ts';
-import { asSwarmError, swarmError } from '../http/request.ts';
 import { checkDataTemplate, checkDataTemplates, checkSpecTemplates } from './template-validation.ts';
 
 const dnsName = /^[a-zA-Z0-9](?:[a-zA-Z0-9_-]*[a-zA-Z0-9])?$/;

@@ -2,6 +2,8 @@
  * Checks templates. Agents expand them for each task; a template that no task could expand is refused when the
  * service, config or secret is created, with its position.
  */
+
+import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { ConfigSpec, SecretSpec, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import {
@@ -11,7 +13,6 @@ import {
   type TemplateFunctions,
 } from '../../../proto/syntax/template.ts';
 import type { View } from '../../model/view.ts';
-import { swarmError } from '../http/request.ts';
 
 /** Checks the templates in a service's host name, environment and mounts. Throws ShoalError. */
 export function checkSpecTemplates(spec: ServiceSpec): void {

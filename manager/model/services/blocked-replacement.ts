@@ -1,6 +1,6 @@
 /**
  * A new task may need what the task that it replaces still holds: a host port, memory, a GPU. When an update starts
- * the new task first, each then waits for the other. The scheduler writes this into the new task's error, and the
+ * the new task first, each then waits for the other. The scheduler writes this into the new task's status, and the
  * update acts on it.
  */
 
@@ -20,7 +20,7 @@ export function blockedReason(reason: string): string {
 
 /** Whether the scheduler has found that only the replaced task is in the way of `task`. */
 export function isBlockedByReplaced({ Status }: Task): boolean {
-  return Status.State === 'pending' && Status.Err?.endsWith(explanation) === true;
+  return Status.State === 'pending' && Status.BlockedAt === Status.Timestamp;
 }
 
 /**

@@ -82,7 +82,10 @@ describe('shoal doctor', () => {
         /^w1: it is down → .*shoal node rm w1$/s,
       ],
       [
-        (one) => ({ ...one, Status: { ...one.Status, State: 'down', Message: 'it has left the swarm' } }),
+        (one) => ({
+          ...one,
+          Status: { ...one.Status, State: 'down', Message: 'it has left the swarm', HasLeft: true },
+        }),
         /^w1: it has left the swarm → shoal node rm w1$/,
       ],
       [

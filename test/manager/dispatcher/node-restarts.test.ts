@@ -78,6 +78,7 @@ describe('restarts of daemons', () => {
       State: 'down',
       Message: 'it has left the swarm',
       Addr: '10.0.0.1',
+      HasLeft: true,
     });
   });
 

@@ -32,7 +32,9 @@ describe('update: a new task needs what the old one of its slot holds', () => {
   function block(world: World): World {
     const { ID: id, Status } = world.active('s').find((task) => world.image(task) === 'web:2')!;
     const Err = blockedReason('no suitable node (host port 80/tcp already in use on 1 node)');
-    world.apply([{ op: 'merge', kind: 'task', id, fields: { Status: { ...Status, Err } } }]);
+    world.apply([
+      { op: 'merge', kind: 'task', id, fields: { Status: { ...Status, Err, BlockedAt: Status.Timestamp } } },
+    ]);
     return world.settle();
   }
 
@@ -47,6 +49,14 @@ describe('update: a new task needs what the old one of its slot holds', () => {
       world.running('s').map((task) => world.image(task)),
       ['web:1'],
     );
+  });
+
+  it('is forgotten when a later status has copied the mark, as a leader of 0.2.0 does', () => {
+    const world = blocked({ Order: 'start-first' }).pass(1);
+    const { ID: id, Status } = world.active('s').find((task) => world.image(task) === 'web:2')!;
+    const later = { ...Status, Timestamp: new Date(world.now).toISOString(), Err: 'no suitable node' };
+    world.apply([{ op: 'merge', kind: 'task', id, fields: { Status: later } }]);
+    assert.equal(status(world.pass(60_000))[0], 'updating');
   });
 
   it('is acted on for so many tasks at a time', () => {
@@ -65,7 +75,7 @@ describe('update: a new task needs what the old one of its slot holds', () => {
     report(world.settle().active('s'), { State: 'running' }, world.store.list('node')[0]!.ID);
     setImage(world.settle(), 'web:2').settle();
     const waiting = world.active('s').filter((task) => world.image(task) === 'web:2');
-    report(waiting, { Err: blockedReason('no suitable node') });
+    report(waiting, { Err: blockedReason('no suitable node'), BlockedAt: waiting[0]!.Status.Timestamp });
     world.now += 60_000;
     const ended = world
       .unsettled()

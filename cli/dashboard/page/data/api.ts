@@ -1,6 +1,8 @@
 /** Requests to the HTTP API. Paths are relative, because the page may be served below a secret path. */
+
 import { effect, signal, untracked } from '@preact/signals';
 import { useEffect, useState } from 'preact/hooks';
+import { errorCodeHeader, errorOfResponse } from '../../../../proto/api/http-errors.ts';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
 import { delay } from './clock.ts';
 
@@ -8,7 +10,7 @@ export function urlOf(path: string): string {
   return new URL(`v1.47${path}`, location.href).href;
 }
 
-/** Rejects with the daemon's message; the error's cause is the status. */
+/** Rejects with the daemon's error. */
 export async function open(path: string, init: RequestInit = {}): Promise<Response> {
   const response = await fetch(urlOf(path), init).catch(() => {
     throw new Error(
@@ -16,9 +18,7 @@ export async function open(path: string, init: RequestInit = {}): Promise<Respon
     );
   });
   if (response.ok) return response;
-  const isJson = response.headers.get('Content-Type')?.startsWith('application/json');
-  const message: string = isJson ? (await response.json()).message : await response.text();
-  throw new Error(message.replace(/^rpc error: code = \w+ desc = /, ''), { cause: response.status });
+  throw errorOfResponse(response.status, response.headers.get(errorCodeHeader), await response.text());
 }
 
 export async function call<T>(method: string, path: string, body?: unknown): Promise<T> {

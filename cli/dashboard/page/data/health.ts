@@ -47,9 +47,15 @@ export function serviceHealth(service: Rows['service']): Health {
   return Running < Desired ? { tone: 'busy', word: 'degraded' } : stateHealth('running');
 }
 
-function jobHealth({ Running, Completed, Desired, Cron, Reason }: Rows['service']): Health {
+/** Daemons of 0.2.0 tell a failure only by the text of the reason. */
+function hasFailed({ HasFailed, Reason }: Rows['service']): boolean {
+  return HasFailed ?? Reason?.startsWith('last failure') === true;
+}
+
+function jobHealth(job: Rows['service']): Health {
+  const { Running, Completed, Desired, Cron } = job;
   if (Running > 0) return stateHealth('running');
-  if (Cron?.LastOutcome === 'failed' || Reason?.startsWith('last failure')) return stateHealth('failed');
+  if (Cron?.LastOutcome === 'failed' || hasFailed(job)) return stateHealth('failed');
   if (Cron && Cron.LastOutcome !== 'running') return { tone: 'idle', word: 'scheduled' };
   return stateHealth(Completed >= Desired ? 'complete' : 'waiting');
 }

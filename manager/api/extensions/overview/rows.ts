@@ -69,6 +69,8 @@ function serviceRow(service: Service, view: View, now: number) {
     ? (job.TotalCompletions ?? status.DesiredTasks)
     : status.DesiredTasks + status.CompletedTasks;
   const lacksTasks = status.RunningTasks < status.DesiredTasks && status.CompletedTasks < completions;
+  const [waiting] = waitingReasons(view, service, now);
+  const missing = waiting === undefined && lacksTasks ? missingTasksReason(view, tasks, now) : {};
   return {
     ID,
     Version: service.Version.Index,
@@ -101,24 +103,28 @@ function serviceRow(service: Service, view: View, now: number) {
       LastOutcome: Private.Cron?.Runs.at(-1)?.Outcome,
     },
     Autoscale: Private.Autoscale?.Reason,
-    Reason:
-      waitingReasons(view, service, now)[0] ??
-      (lacksTasks ? missingTasksReason(view, tasks, now) : undefined),
+    Reason: waiting ?? missing.text,
+    HasFailed: missing.isFailure === true,
   };
 }
 
 /** For a task that keeps failing, the failure says more than the restart delay that its successor waits for. */
-function missingTasksReason(view: View, tasks: readonly Task[], now: number): string | undefined {
+function missingTasksReason(
+  view: View,
+  tasks: readonly Task[],
+  now: number,
+): { text?: string; isFailure?: true } {
   const lost = tasks.find(
     ({ DesiredState, NodeID }) =>
       DesiredState === 'running' && view.get('node', NodeID)?.Status.State === 'down',
   );
-  if (lost) return reasonOf(view, lost, now);
+  if (lost) return { text: reasonOf(view, lost, now) };
   const waiting = tasks.findLast(({ Status }) => Status.State !== 'running' && !isTerminal(Status.State));
   if (waiting && (waiting.Status.Err || waiting.Private.Cause !== 'failure'))
-    return reasonOf(view, waiting, now);
+    return { text: reasonOf(view, waiting, now) };
   const failed = tasks.findLast(({ Status }) => Status.State === 'failed' || Status.State === 'rejected');
-  return failed ? `last failure: ${reasonOf(view, failed, now)}` : waiting && reasonOf(view, waiting, now);
+  if (failed) return { text: `last failure: ${reasonOf(view, failed, now)}`, isFailure: true };
+  return waiting ? { text: reasonOf(view, waiting, now) } : {};
 }
 
 function taskRow(task: Task, view: View, now: number) {

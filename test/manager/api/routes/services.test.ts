@@ -113,6 +113,7 @@ describe('api: services', () => {
     assert.deepEqual(updates.map((answer) => answer.status).sort(), [200, 500]);
     const refused = updates.find((answer) => answer.status === 500)!;
     assert.equal(refused.json.message, 'rpc error: code = Unknown desc = update out of sequence');
+    assert.equal(refused.headers['shoal-error-code'], 'out-of-sequence');
   });
 
   it('updates, rolls back to the previous spec, and names what it can’t change', async () => {

@@ -185,6 +185,7 @@ export class World {
         object: {
           ...service,
           Spec: PreviousSpec,
+          PreviousSpec: service.Spec,
           Private: { RevisionID: PreviousRevisionID },
           UpdateStatus: { State: 'rollback_started', StartedAt, Message: 'manually requested rollback' },
         },

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
-import { retryOnConflict } from '../../../cli/client/conflict-retry.ts';
+import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
 
-const stale = new Error('rpc error: code = Unknown desc = update out of sequence');
+const stale = new ShoalError('out-of-sequence', 'update out of sequence');
 
 /** Fails with each of `failures` in turn, then returns how often it was called. */
 function failing(failures: readonly Error[]): () => Promise<number> {
@@ -14,7 +15,7 @@ function failing(failures: readonly Error[]): () => Promise<number> {
   };
 }
 
-describe('cli/client/conflict-retry', () => {
+describe('proto/api/conflict-retry', () => {
   it('retries a conflict a limited number of times, and no other error', async () => {
     assert.equal(await retryOnConflict(failing([stale, stale])), 3);
     await assert.rejects(retryOnConflict(failing(Array(10).fill(stale))), /out of sequence/);

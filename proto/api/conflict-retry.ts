@@ -2,7 +2,7 @@
  * Commands read an object, such as a service, change it and write it back. The managers write to it too (the progress of an
  * update, for example), and refuse a write that is based on an old version. The command then reads and changes it again. Pure.
  */
-import { messageOf } from '../../proto/runtime/errors.ts';
+import { isShoalError } from '../runtime/errors.ts';
 
 const mostAttempts = 10;
 
@@ -12,7 +12,7 @@ export async function retryOnConflict<T>(readAndChange: () => Promise<T>): Promi
     try {
       return await readAndChange();
     } catch (error) {
-      if (attempt === mostAttempts || !messageOf(error).includes('update out of sequence')) throw error;
+      if (attempt === mostAttempts || !isShoalError(error, 'out-of-sequence')) throw error;
     }
   }
 }
