@@ -32,8 +32,10 @@ const startedByPath = [
 const copied = [
   'ARCHITECTURE.md',
   'CHANGELOG.md',
+  'CONTRIBUTING.md',
   'LICENSE',
   'README.md',
+  'SECURITY.md',
   'deploy/firewalld/service.xml',
   'deploy/firewalld/zone.xml',
   'deploy/run-daemon',

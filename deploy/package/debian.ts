@@ -74,7 +74,7 @@ export function buildDebian(options: DebianOptions): string {
     for (const part of ['docs', 'deploy/monitoring']) {
       cpSync(join(contents, part), at(join('usr/share/doc/shoal', part)), { recursive: true });
     }
-    for (const name of ['README.md', 'CHANGELOG.md', 'ARCHITECTURE.md']) {
+    for (const name of ['README.md', 'CHANGELOG.md', 'ARCHITECTURE.md', 'CONTRIBUTING.md', 'SECURITY.md']) {
       write(`usr/share/doc/shoal/${name}`, readFileSync(join(contents, name)));
     }
     write('usr/share/doc/shoal/copyright', copyright);
@@ -183,8 +183,11 @@ Section: admin
 Priority: optional
 Depends: libc6 (>= 2.28), libstdc++6, nftables, iptables, iproute2, conntrack, kmod
 Recommends: docker.io | docker-ce, wireguard-tools
-Description: Docker Swarm compatible cluster scheduler
- Managers keep services running on the nodes of a cluster, and agents run
- their tasks on the Docker Engine of each node.
+Description: Docker Swarm compatible cluster scheduler with fast failover
+ Shoal runs compose files and services on a cluster of Docker hosts. It has the
+ commands, flags and API of Docker Swarm mode, replaces the tasks of a lost host
+ within seconds, and explains why a task is not running.
+ .
+ This package contains the daemon shoald and the command-line client shoal.
 `;
 }
