@@ -128,7 +128,7 @@ function fromHelper(
   const output = result.stdout.trim();
   if (result.status !== 0) {
     if (/credentials not found/i.test(output)) return undefined;
-    throw failed(`ended with status ${result.status}: ${output || result.stderr.trim()}`);
+    throw failed(`exited with status ${result.status}: ${output || result.stderr.trim()}`);
   }
   const answer = answerOf(output);
   if (answer === undefined) throw failed('printed no JSON with a Username and a Secret');

@@ -41,7 +41,9 @@ export function connectBySsh({ destination, port }: SshHost): Duplex {
   child.once('close', (status) => {
     if (status === 0) stream.push(null);
     else
-      void errors.then((text) => stream.destroy(new Error(text.trim() || `ssh ended with status ${status}`)));
+      void errors.then((text) =>
+        stream.destroy(new Error(text.trim() || `ssh exited with status ${status}`)),
+      );
   });
   stream.once('close', () => child.kill());
   return stream;

@@ -53,7 +53,7 @@ function addCreate(backup: Command, context: Context): void {
     .option('--force', 'replace an existing file')
     .action(async (file: string, flags: KeyFlags & { force?: boolean }) => {
       if (existsSync(file) && !flags.force) {
-        throw new ShoalError('already-exists', `${file} exists already: name another file, or add --force`);
+        throw new ShoalError('already-exists', `${file} already exists: choose another file, or add --force`);
       }
       const client = context.client();
       const key = await keyForCreate(context, flags);
@@ -237,7 +237,7 @@ Its workers keep their containers. Run this on each worker that does not find th
 
     shoal swarm join --token ${cluster.JoinTokens.Worker} ${address}
 
-They have ${durationText(wait)} before their tasks are run elsewhere. Add managers with 'shoal swarm join-token manager',
+They have ${durationText(wait)} before their tasks are rescheduled. Add managers with 'shoal swarm join-token manager',
 and remove the lost ones with 'shoal node rm'.`);
     });
 }
@@ -249,7 +249,7 @@ async function openWithKey(file: string, flags: KeyFlags): Promise<Backup & { ke
     flags.keyFile === undefined
       ? await askSecret(
           `Key of the backup (${whichKey(head)}): `,
-          'the key of the backup is needed: name its file with --key-file, or type it at the prompt',
+          'the key of the backup is needed: pass it with --key-file, or type it at the prompt',
         )
       : readKeyFile(flags.keyFile);
   return { ...(await openBackup(bytes, key)), key };

@@ -8,8 +8,8 @@ import { UsageError } from '../usage-error.ts';
 /** Docker's command → the nearest one of ours, and what it does. */
 const nearest: Readonly<Record<string, string>> = {
   ps: '"shoal service ps SERVICE", "shoal stack ps STACK" and "shoal node ps NODE" list tasks',
-  logs: '"shoal service logs SERVICE" prints the output of tasks, wherever they run',
-  exec: '"shoal task exec TASK COMMAND" runs a command in a task, wherever it runs',
+  logs: '"shoal service logs SERVICE" shows the logs of tasks on all nodes',
+  exec: '"shoal task exec TASK COMMAND" runs a command in a task on any node',
   run: '"shoal service create IMAGE" runs an image in the cluster',
 };
 

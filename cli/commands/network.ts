@@ -322,7 +322,9 @@ function traceText({ From, To, Steps, Ways }: NetworkTrace): string {
         ...end.Steps.map(line(3)),
       ]),
     ]),
-    ends.length === 0 ? 'It ends at no task.' : `It ends at ${reached} of ${ends.length} tasks.`,
+    ends.length === 0
+      ? 'The connection reaches no task.'
+      : `The connection reaches ${reached} of ${ends.length} tasks.`,
     ...(ends.some((end) => markOf(end) === '?')
       ? ['Paths marked ? were not tested with a connection: a firewall may still block them.']
       : []),

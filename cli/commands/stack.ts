@@ -124,7 +124,7 @@ function composeOptions(command: Command): Command {
 function composeInput(flags: ComposeFlags) {
   // Docker's own clients take a list with commas as well.
   const paths = (flags.composeFile ?? []).flatMap((path) => (existsSync(path) ? [path] : path.split(',')));
-  if (paths.length === 0) throw new UsageError('name the compose file with -c/--compose-file');
+  if (paths.length === 0) throw new UsageError('specify the compose file with -c/--compose-file');
   return {
     files: paths.map((path) => ({
       path: path === '-' ? 'stdin' : path,
@@ -249,7 +249,7 @@ function addPlan(stack: Command, context: Context): void {
       for (const { Kind, Name } of others(plan.Updated)) print(`update ${Kind} ${Name}`);
       printServices(plan.Services);
       for (const { Kind, Name } of plan.Unchanged) print(`leave ${Kind} ${Name}`);
-      print(`Nothing was changed. To do this and nothing else: stack deploy --plan-version ${plan.Version}`);
+      print(`Nothing was changed. To apply exactly this plan: stack deploy --plan-version ${plan.Version}`);
     });
 }
 

@@ -171,7 +171,7 @@ export function genericResourcesOf(flags: Flags): GenericResource[] {
     const key = named ? `${kind}=${named.Value}` : kind;
     if (found.has(key) || (counted.get(kind) ?? named === undefined) !== (named === undefined)) {
       throw new UsageError(
-        `--node-generic-resource "${text}": give ${kind} one amount, or every piece of it its own id`,
+        `--node-generic-resource "${text}": give ${kind} one amount, or a different ID for each unit`,
       );
     }
     counted.set(kind, named === undefined);
@@ -185,7 +185,7 @@ export function tlsOf(flags: Flags): { tls: TlsMaterial } | Record<string, never
   const { tlscacert, tlscert, tlskey } = flags;
   if (!tlscacert && !tlscert && !tlskey) return {};
   if (!tlscert || !tlskey)
-    throw new UsageError('--tlscert and --tlskey go together, and --tlscacert needs both');
+    throw new UsageError('--tlscert and --tlskey must be used together, and --tlscacert needs both');
   const read = (flag: string, path: string): string => {
     try {
       return readFileSync(path, 'utf8');
@@ -217,7 +217,7 @@ function checkFlags(flags: Flags, hosts: readonly string[]): void {
   if (flags.gossipAddr) checkAddress(flags.gossipAddr, '--gossip-addr', 0);
   if (flags.name !== undefined && !/^[a-zA-Z0-9]([a-zA-Z0-9_.-]{0,62})$/.test(flags.name))
     throw new UsageError(
-      `--name "${flags.name}": up to 63 letters, digits, dots, dashes and underscores, the first a letter or digit`,
+      `--name "${flags.name}": use up to 63 letters, digits, dots, dashes and underscores, starting with a letter or digit`,
     );
   genericResourcesOf(flags);
   if (flags.auditLog) auditTargetOf(flags.auditLog);

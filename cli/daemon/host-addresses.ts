@@ -30,7 +30,7 @@ export function ofInterface(
   const own = infos.filter((info) => info.family === 'IPv4').map((info) => info.address);
   if (own.length === 1) return `${own[0]}${port}`;
   const fault = own.length === 0 ? 'has no IPv4 address' : `has several addresses (${own.join(', ')})`;
-  throw new ShoalError('invalid-argument', `${what}: interface ${host} ${fault}: name an address`);
+  throw new ShoalError('invalid-argument', `${what}: interface ${host} ${fault}: specify an IP address`);
 }
 
 /** The host of `host:port`. */

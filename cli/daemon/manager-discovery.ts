@@ -68,6 +68,6 @@ export async function findManagers(
   }
   throw new ShoalError(
     'already-in-swarm',
-    `This node is already part of a swarm, whose managers do not answer, and the token belongs to another root certificate than the node trusts. To join another swarm, or its own after the restore of a backup with an older root, run \`shoal swarm leave --force\`, then join again; its tasks are then replaced. (${addresses.join(', ')}: ${reason})`,
+    `This node is already part of a swarm, whose managers do not answer, and the token is for a root certificate that the node does not trust. To join another swarm, or its own after the restore of a backup with an older root, run \`shoal swarm leave --force\`, then join again; its tasks are then replaced. (${addresses.join(', ')}: ${reason})`,
   );
 }

@@ -86,7 +86,7 @@ export function metricsOf(
 export function unreadinessOf(state: MembershipState): string | undefined {
   switch (state.kind) {
     case 'none':
-      return 'this node is in no swarm: run "shoal swarm init" or "shoal swarm join"';
+      return 'this node is not in a swarm: run "shoal swarm init" or "shoal swarm join"';
     case 'pending':
       return 'this node is joining a swarm or leaving one';
     case 'locked':
@@ -128,7 +128,7 @@ export function requireOutside(state: MembershipState): void {
     case 'error':
       throw new ShoalError(
         'already-in-swarm',
-        `This node is already part of a swarm, and could not start in it: ${state.message}. Correct that and restart shoald, or run \`shoal swarm leave --force\` first to give up its state of that swarm.`,
+        `This node is already part of a swarm, and could not start in it: ${state.message}. Correct that and restart shoald, or run \`shoal swarm leave --force\` first to discard its state of that swarm.`,
       );
     case 'pending':
     case 'member':
@@ -148,7 +148,7 @@ export function managingMember(state: MembershipState): {
   if (state.kind === 'error') throw new ShoalError('failed-precondition', state.message);
   throw new ShoalError(
     'not-a-manager',
-    '--force-new-cluster recovers a cluster from one of its managers, and this node is not one',
+    '--force-new-cluster recovers a cluster from one of its managers, and this node is not a manager',
   );
 }
 

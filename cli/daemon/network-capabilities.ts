@@ -28,7 +28,7 @@ export type HostNetwork =
   | { readonly kind: 'none'; readonly reason: string | undefined };
 
 const proxyLimits =
-  "ports published in ingress mode are answered by a TCP proxy of shoald: not over UDP, tasks see the address of a node in place of the client's, connections end when shoald does; networks reach no other host";
+  "ports published in ingress mode are served by a TCP proxy in shoald: UDP is not supported, tasks see a node's address instead of the client's, connections close when shoald exits, and networks do not reach other hosts";
 
 /** Tests the kernel. Logs the reason for what it lacks. */
 export async function probeHostNetwork(flags: Flags, log: Log): Promise<HostNetwork> {
@@ -54,7 +54,7 @@ export async function probeHostNetwork(flags: Flags, log: Log): Promise<HostNetw
   if ('kind' in encryption) {
     return { kind: 'possible', kernel, limits, rules, encryption: { kind: encryption.kind, rotateEveryMs } };
   }
-  log.info({ reason: encryption.reason }, 'this node takes no part in encrypted networks');
+  log.info({ reason: encryption.reason }, 'this node cannot use encrypted networks');
   const encryptionMissing = encryption.reason;
   return { kind: 'possible', kernel, limits, rules, encryption: undefined, encryptionMissing };
 }

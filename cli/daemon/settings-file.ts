@@ -18,12 +18,14 @@ export function settingWords(text: string, path: string, program: Command): stri
   return Object.entries(settings).flatMap(([key, value]) => {
     if (proxyKeys.includes(key)) throw new UsageError(`${path}: "${key}" ${proxyAdvice}`);
     if (!known.includes(key)) {
-      throw new UsageError(`${path}: "${key}" is no setting of shoald; the settings are ${known.join(', ')}`);
+      throw new UsageError(
+        `${path}: "${key}" is not a setting of shoald; the settings are ${known.join(', ')}`,
+      );
     }
     const values = Array.isArray(value) ? value : [value];
     return values.map((one) => {
       if (typeof one === 'string' || typeof one === 'number') return `--${key}=${one}`;
-      throw new UsageError(`${path}: "${key}" must be text or a list of texts, as after --${key}`);
+      throw new UsageError(`${path}: "${key}" must be a string or a list of strings, as for --${key}`);
     });
   });
 }

@@ -37,7 +37,7 @@ async function checkDaemon(client: ApiClient): Promise<void> {
     if (!isShoalError(error, 'not-found')) throw error;
     throw new ShoalError(
       'not-supported',
-      'this daemon is too old for the dashboard: upgrade it, or name another manager with -H',
+      'this daemon is too old for the dashboard: upgrade it, or select another manager with -H',
     );
   }
 }

@@ -59,12 +59,12 @@ export function causesOf(probe: FailedProbe, firewall: HostFirewall | undefined,
 function firewalldCauses({ Firewalld }: HostFirewall, isTunnelled: boolean): Cause[] {
   if (!Firewalld) return [];
   if (Firewalld.Bridges.length === 0) {
-    const reason = 'firewalld was started after Docker and has the bridges of the networks in no zone';
+    const reason = 'firewalld was started after Docker and has not assigned the networks’ bridges to a zone';
     return [{ reason, command: 'systemctl restart docker' }];
   }
   if (!isTunnelled || Firewalld.HasTunnels) return [];
   const add = (flag: string) => `firewall-cmd ${flag}--zone=trusted --add-interface=shwg+`;
-  const reason = 'firewalld has the WireGuard tunnels in no zone';
+  const reason = 'firewalld has not assigned the WireGuard tunnels to a zone';
   return [{ reason, command: `${add('')} && ${add('--permanent ')}` }];
 }
 
@@ -79,7 +79,9 @@ function tunnelCauses(firewall: HostFirewall, vxlanPort: number): Cause[] {
   return chainsAt(firewall, 'input', 'ip6')
     .filter(({ AcceptsTunnels }) => !AcceptsTunnels)
     .map((chain) =>
-      chainCause(chain, 'what comes out of WireGuard', [`iifname "shwg*" udp dport ${vxlanPort} accept`]),
+      chainCause(chain, 'traffic from the WireGuard tunnels', [
+        `iifname "shwg*" udp dport ${vxlanPort} accept`,
+      ]),
     );
 }
 

@@ -43,7 +43,7 @@ export function hostFindings(nodes: readonly ExaminedNode[], checks: HostChecks)
 
 function errorFindings(where: string, host: HostCheck): Finding[] {
   if (!host.Error) return [];
-  const remedy = `run shoal doctor again; if this stays, on ${where}: journalctl -u shoald`;
+  const remedy = `run shoal doctor again; if the problem persists, on ${where}: journalctl -u shoald`;
   return [{ where, what: `its host could not be checked: ${host.Error}`, remedy }];
 }
 
@@ -99,7 +99,7 @@ function diskFindings(node: ExaminedNode, disk: CheckedDisk, hasPolicy: boolean)
   const search = `to see what fills it, on ${where}: du -xh ${lacksInodes ? '--inodes ' : ''}-d 3 "$(stat -c %m ${Path})" | sort -h | tail`;
   if (!HasImages) return [{ where, what, remedy: search }];
   const remedy = [
-    'to remove unused images without a tag: shoal doctor --fix',
+    'to remove unused untagged images: shoal doctor --fix',
     hasPolicy
       ? search
       : 'to remove unused images and stopped containers from now on: shoal swarm update --cleanup-after 168h --cleanup-min-free 20%',

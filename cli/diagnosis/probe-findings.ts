@@ -98,6 +98,6 @@ function untestedFindings(where: string, { ProbeError }: HostCheck): Finding[] {
   if (!ProbeError) return [];
   const remedy = /nsenter: the program is not installed/.test(ProbeError)
     ? `on ${where}: apt-get install util-linux`
-    : `run shoal doctor again; if this stays, on ${where}: journalctl -u shoald`;
+    : `run shoal doctor again; if the problem persists, on ${where}: journalctl -u shoald`;
   return [{ where, what: `not all networks of its tasks could be tested: ${ProbeError}`, remedy }];
 }

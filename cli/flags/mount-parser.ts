@@ -100,7 +100,7 @@ export function parseMount(text: string): Mount {
 function checkMount(mount: Mount, what: string): void {
   const { ReadOnlyNonRecursive, ReadOnlyForceRecursive, Propagation } = mount.BindOptions ?? {};
   if ((ReadOnlyNonRecursive || ReadOnlyForceRecursive) && !mount.ReadOnly)
-    throw new UsageError(`${what}: this bind-recursive is for read-only mounts: add readonly`);
+    throw new UsageError(`${what}: this bind-recursive value requires a read-only mount: add readonly`);
   if (ReadOnlyForceRecursive && Propagation !== 'rprivate')
     throw new UsageError(`${what}: bind-recursive=readonly needs bind-propagation=rprivate`);
   if (mount.Target === '') throw new UsageError(`${what}: target is missing`);

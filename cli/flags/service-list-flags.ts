@@ -70,7 +70,7 @@ export function mergedAt<T>(
   for (const [index, item] of added.entries()) {
     const other = added.slice(0, index).find((one) => keyOf(one) === keyOf(item));
     if (other !== undefined && !isDeepStrictEqual(item, other))
-      throw new UsageError(`${what}: two different ones for ${keyOf(item)}; leave one out`);
+      throw new UsageError(`${what}: two different values for ${keyOf(item)}; leave one out`);
   }
   return merged(list, added, keyOf);
 }

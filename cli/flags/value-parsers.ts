@@ -227,11 +227,11 @@ export function parseUlimit(text: string): { Name: string; Soft: number; Hard: n
   if (!match) throw refuse(`--ulimit "${text}": write NAME=SOFT[:HARD], e.g. nofile=1024:2048`);
   const Name = match[1]!;
   if (!ulimits.includes(Name))
-    throw refuse(`--ulimit "${text}": there is no limit "${Name}"; there are ${ulimits.join(', ')}`);
+    throw refuse(`--ulimit "${text}": there is no limit "${Name}"; valid limits are ${ulimits.join(', ')}`);
   const Soft = Number(match[2]);
   const Hard = Number(match[3] ?? match[2]);
   if (Hard !== -1 && (Soft > Hard || Soft === -1)) {
-    throw refuse(`--ulimit "${text}": the soft limit must not be above the hard one`);
+    throw refuse(`--ulimit "${text}": the soft limit must not exceed the hard limit`);
   }
   return { Name, Soft, Hard };
 }

@@ -82,7 +82,7 @@ export function linesOf(summary: ImportSummary, untaken: readonly Untaken[], isD
     ...stacks.map((name) => `+ stack ${name}`),
     ...created.map(({ kind, name }) => `+ ${kind} ${name}`),
     ...labelled.map((name) => `~ labels of node ${name}`),
-    ...existing.map(({ kind, name }) => `= ${kind} ${name}: exists already and is not changed`),
+    ...existing.map(({ kind, name }) => `= ${kind} ${name}: already exists and is not changed`),
     ...untaken.map(({ what, why }) => `! ${what}: ${why}`),
     ...refused.map(({ kind, name, reason }) => `! ${kind} ${name}: ${reason}`),
     ...absent.map((name) => `! labels of node ${name}: it has not joined yet; import again when it has`),

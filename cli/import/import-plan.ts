@@ -179,7 +179,7 @@ function secretOf(
   const needed = users.length > 0 ? `needed by ${users.join(', ')}` : 'no service uses it';
   const from = spec.Driver
     ? `its content comes from the plugin ${spec.Driver.Name}`
-    : 'a Swarm never returns a secret’s content';
+    : 'a secret’s content cannot be read from Swarm';
   untaken.push({
     what: `secret ${spec.Name}`,
     why: `${from} (${needed}): give it with --secret ${spec.Name}=FILE, or create it here first`,

@@ -96,13 +96,13 @@ export function whyUnreachable(
     const attached = (task.NetworksAttachments ?? []).map(({ Network }) => Network.ID);
     const problem = blockingProblem(node, attached);
     if (problem)
-      return `the tasks run, but on node ${node.Description.Hostname || node.ID}, ${problem.Message}`;
+      return `the tasks are running, but on node ${node.Description.Hostname || node.ID}, ${problem.Message}`;
   }
   const reason = (service.Endpoint.Ports ?? [])
     .filter(isIngressPort)
     .map((port) => whyUnpublished(nodes, service.ID, portKey(port), networks))
     .find((one) => one !== undefined);
-  return reason && `the tasks run, but ${reason}`;
+  return reason && `the tasks are running, but ${reason}`;
 }
 
 /** The API leaves out the labels of an engine that has none. */
@@ -203,7 +203,7 @@ function endFailure(slots: readonly SlotProgress[]): string | undefined {
   if (failed.length === 0 || !slots.every((slot) => slot.isDone || hasFailedForGood(slot))) return undefined;
   const reason = failed.map((slot) => slot.problem).find((problem) => problem !== undefined);
   const count = `${failed.length} of ${slots.length} tasks`;
-  return `${count} ended and will not be restarted, as the restart policy says: ${reason ?? 'see `shoal service ps`'}`;
+  return `${count} exited and will not be restarted because of the restart policy: ${reason ?? 'see `shoal service ps`'}`;
 }
 
 /** Whether a task has a node and does not run yet. Its message is its next step then; the previous failure says more. */
@@ -237,7 +237,9 @@ function rollbackOf(service: Service): ServiceProgress['rollback'] {
 function failureOf(service: Service): string | undefined {
   const status = service.UpdateStatus;
   if (status?.State === 'paused') {
-    const back = service.PreviousSpec ? `\nTo go back, run: shoal service rollback ${service.Spec.Name}` : '';
+    const back = service.PreviousSpec
+      ? `\nTo roll back, run: shoal service rollback ${service.Spec.Name}`
+      : '';
     return `service update paused: ${status.Message}${back}`;
   }
   if (status?.State === 'rollback_paused') return `service rollback paused: ${status.Message}`;

@@ -111,7 +111,9 @@ function checkFields<T>(format: string, columns: readonly Column<T>[]): void {
       );
       if (!isKnown) {
         const known = columns.map((column) => `.${column.field}`).join(' ');
-        throw new UsageError(`--format: "${format}" has the unknown field .${field}; there are ${known}`);
+        throw new UsageError(
+          `--format: "${format}" has the unknown field .${field}; valid fields are ${known}`,
+        );
       }
     }
   }

@@ -32,7 +32,7 @@ export interface NodeCertificate {
 export function readCertificates(pem: string): X509Certificate[] {
   const blocks = pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
   if (blocks.length === 0) {
-    throw new ShoalError('invalid-argument', 'no certificate found where one in PEM was expected');
+    throw new ShoalError('invalid-argument', 'no certificate found: expected PEM format');
   }
   return blocks.map((block) => {
     try {
@@ -52,7 +52,7 @@ export function readNodeCertificate(pem: string): NodeCertificate {
   if (typeof nodeId !== 'string' || typeof clusterId !== 'string' || !isId(nodeId) || !role) {
     throw new ShoalError(
       'invalid-argument',
-      'the certificate is not one of a cluster node: it needs O=<cluster>, OU=swarm-manager or swarm-worker, CN=<node>',
+      'the certificate does not belong to a cluster node: it needs O=<cluster>, OU=swarm-manager or swarm-worker, CN=<node>',
     );
   }
   return {
@@ -79,7 +79,7 @@ export function verifyIdentity(identity: IdentityPem): NodeCertificate {
   if (!fitsKey(identity.certificatePem, identity.keyPem)) {
     throw new ShoalError(
       'invalid-argument',
-      `the certificate of node ${facts.nodeId} does not belong to the private key beside it`,
+      `the certificate of node ${facts.nodeId} does not match its private key`,
     );
   }
   return facts;

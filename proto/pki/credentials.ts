@@ -83,12 +83,12 @@ export function parseJoinToken(text: string): JoinToken {
   if (trimmed.startsWith('SWMKEY-')) return reject('this is an unlock key (SWMKEY-…), not a join token');
   const [prefix, version, digest, secret, ...rest] = trimmed.split('-');
   if (prefix !== tokenPrefix) return reject('a join token begins with SWMTKN-1-');
-  if (version === '2') return reject('it is of a FIPS cluster (SWMTKN-2-), which Shoal does not support');
+  if (version === '2') return reject('it is for a FIPS cluster (SWMTKN-2-), which Shoal does not support');
   if (version !== tokenVersion) return reject('a join token begins with SWMTKN-1-');
   if (digest === undefined || secret === undefined) return reject('its end is missing');
-  if (rest.length > 0) return reject('it has more parts than the four that one has');
+  if (rest.length > 0) return reject('it has more than four parts');
   if (!/^[0-9a-z]*$/.test(digest + secret)) {
-    return reject('it holds characters other than small letters and digits');
+    return reject('it contains characters other than lowercase letters and digits');
   }
   if (digest.length !== digestDigits) {
     return reject(`its third part has ${digest.length} characters instead of ${digestDigits}`);
@@ -121,7 +121,7 @@ export function parseUnlockKey(text: string): Uint8Array {
   if (key.length !== unlockKeyBytes || formatUnlockKey(key) !== trimmed) {
     throw new ShoalError(
       'invalid-argument',
-      'invalid unlock key: one is SWMKEY-1- and 43 characters; `shoal swarm unlock-key` on an unlocked manager shows the current one',
+      'invalid unlock key: expected SWMKEY-1- followed by 43 characters; `shoal swarm unlock-key` on an unlocked manager shows the current one',
     );
   }
   return Uint8Array.from(key);

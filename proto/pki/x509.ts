@@ -216,7 +216,7 @@ async function checkedPublicKey(requestPem: string): Promise<x509.PublicKey> {
   if (!acceptedHashes.includes(hash))
     throw requestError(`it is signed with ${hash}, SHA-256 or longer is needed`);
   const isSigned = await request.verify().catch(() => false);
-  if (!isSigned) throw requestError('its signature is not by its own key');
+  if (!isSigned) throw requestError('it is not signed with its own key');
   return request.publicKey;
 }
 

@@ -174,7 +174,7 @@ export class SocketLink implements Link {
       const has = bytes.length - at;
       const length = has < headBytes ? 0 : bytes.readUInt32LE(at);
       if (length > maxFrameBytes) {
-        this.#fail(`a frame of ${length} bytes is more than is allowed`);
+        this.#fail(`a frame of ${length} bytes exceeds the size limit`);
         return;
       }
       this.#neededBytes = headBytes + length;
@@ -198,7 +198,8 @@ export class SocketLink implements Link {
     if (silentMs > (timeMs + timeoutMs) * (timeoutFactor?.() ?? 1) && !hasEnded) {
       const receivedAtMs = this.#receivedAtMs;
       this.#timer = clock.after(readMs, () => {
-        if (this.#receivedAtMs === receivedAtMs) this.#fail(`nothing heard for ${Math.round(silentMs)} ms`);
+        if (this.#receivedAtMs === receivedAtMs)
+          this.#fail(`nothing received for ${Math.round(silentMs)} ms`);
         else this.#checkSilence();
       });
       return;

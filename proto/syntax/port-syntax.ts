@@ -60,10 +60,10 @@ function readRange(range: string, text: string, mostPorts: number): number[] {
   const [, first, last = first] = /^(\d+)(?:-(\d+))?$/.exec(range) ?? [];
   const [low, high] = [Number(first), Number(last)];
   if (first === undefined || low < 1 || high > 65535 || low > high)
-    throw invalid(text, 'ports go from 1 to 65535, and a range from the lower to the higher');
+    throw invalid(text, 'ports must be from 1 to 65535, and a range must start with the lower port');
   const count = high - low + 1;
   if (count > mostPorts)
-    throw invalid(text, `a range of ${count} ports; ${mostPorts} are the most that a service can have`);
+    throw invalid(text, `a range of ${count} ports; a service can have at most ${mostPorts}`);
   return Array.from({ length: count }, (_, index) => low + index);
 }
 

@@ -52,7 +52,7 @@ export function parseTemplate(source: string): readonly Node[] {
   const reader = new Reader(tokenize(source));
   const nodes = reader.nodes(0);
   const rest = reader.next();
-  if (rest !== undefined) throw actionError(rest.text, 'there is nothing that it ends');
+  if (rest !== undefined) throw actionError(rest.text, 'there is no open block to end');
   return nodes;
 }
 
@@ -142,7 +142,7 @@ class Reader {
       const next = this.#block(chained as 'if' | 'with', closing.text, rest, depth + 1);
       return { kind, names, pipe, body, otherwise: [next] };
     }
-    if (closing.text !== 'else') throw actionError(closing.text, 'else is followed by nothing, if or with');
+    if (closing.text !== 'else') throw actionError(closing.text, 'else can only be followed by if or with');
     const otherwise = this.nodes(depth);
     if (this.next()?.text !== 'end') throw actionError(text, 'it has no {{end}}');
     this.#at += 1;
@@ -172,7 +172,7 @@ function pipeFrom(words: readonly string[], start: number, whole: string): { pip
   for (let at = start; ; at += 1) {
     const { command, end } = commandFrom(words, at, whole);
     if (command.kind === 'value' && commands.length > 0)
-      throw actionError(whole, 'only a function can take what is piped to it');
+      throw actionError(whole, 'a value can only be piped into a function');
     commands.push(command);
     at = end;
     if (words[at] !== '|') return { pipe: { text: whole, commands }, end: at };
@@ -195,7 +195,7 @@ function commandFrom(
     at = end;
   }
   if (isCall) return { command: { kind: 'call', name: first, args }, end: at };
-  if (args.length > 1) throw actionError(whole, `"${first}" is no function, and takes no arguments`);
+  if (args.length > 1) throw actionError(whole, `"${first}" is not a function, so it takes no arguments`);
   return { command: { kind: 'value', operand: args[0]! }, end: at };
 }
 
@@ -221,7 +221,7 @@ function operandOf(word: string, whole: string): Operand {
   const [, name, path] = /^(\$\w*)((?:\.\w[\w-]*)*)$/.exec(word) ?? [];
   if (name !== undefined) return { kind: 'variable', name, path: path!.split('.').slice(1) };
   if (/^[a-zA-Z]\w*$/.test(word))
-    throw actionError(whole, `a function that is an argument stands in parentheses: (${word} …)`);
+    throw actionError(whole, `a function call used as an argument needs parentheses: (${word} …)`);
   throw actionError(whole, `"${word}" is not understood here`);
 }
 

@@ -125,7 +125,7 @@ class Filling {
   #grow(length: number): void {
     this.#characters = Math.max(this.#characters, length);
     if (this.#characters > maxCharacters)
-      throw actionError('…', `it makes more than ${maxCharacters} characters`);
+      throw actionError('…', `it produces more than ${maxCharacters} characters`);
   }
 
   #condition(node: Extract<Node, { names: readonly string[] }>, scope: Scope): string {
@@ -145,7 +145,7 @@ class Filling {
   #range(node: Extract<Node, { names: readonly string[] }>, scope: Scope): string {
     const value = this.#evaluate(node.pipe, scope);
     if (typeof value !== 'object')
-      throw actionError(node.pipe.text, 'there is nothing to go over: it is one value');
+      throw actionError(node.pipe.text, 'range cannot iterate over a single value');
     const entries = Object.entries(value).sort(([one], [other]) => (one < other ? -1 : 1));
     const round = ([key, item]: readonly [string, Value], within: Scope): string => {
       const values = node.names.length > 1 ? [key, item] : [item];
@@ -218,7 +218,7 @@ function isTrue(value: Value): boolean {
 
 function shown(pipe: Pipe, value: Value): string {
   if (typeof value !== 'object') return String(value);
-  throw actionError(pipe.text, 'it names a group, not a value');
+  throw actionError(pipe.text, 'it names a map or list, not a single value');
 }
 
 // ---------------------------------------------------------------- functions
@@ -229,16 +229,16 @@ type BuiltIn = (args: readonly Value[], fault: (reason: string) => Error) => Val
 const builtIns: Readonly<Record<string, BuiltIn>> = {
   index([from, ...keys], fault) {
     let found: Value = from ?? '';
-    if (keys.length === 0) throw fault('it takes a group and a name');
+    if (keys.length === 0) throw fault('it takes a map or list and a key');
     for (const key of keys) {
-      if (typeof found !== 'object') throw fault('what it looks into has no parts');
+      if (typeof found !== 'object') throw fault('its first argument is not a map or list');
       found = Object.hasOwn(found, String(key)) ? found[String(key)]! : '';
     }
     return found;
   },
   len: ([value, ...more], fault) => {
     if (value === undefined || more.length > 0 || typeof value === 'number' || typeof value === 'boolean')
-      throw fault('it takes a text or a group');
+      throw fault('it takes a string, map or list');
     return typeof value === 'string' ? Buffer.byteLength(value) : Object.keys(value).length;
   },
   eq: ([first, ...others], fault) => {
@@ -271,7 +271,7 @@ function last(args: readonly Value[], fault: (reason: string) => Error): Value {
 
 function textOf(value: Value, fault: (reason: string) => Error): string {
   if (typeof value !== 'object') return String(value);
-  throw fault('it takes values, not a group');
+  throw fault('it takes single values, not a map or list');
 }
 
 function compareTwo(args: readonly Value[], fault: (reason: string) => Error): number {
@@ -300,6 +300,6 @@ function printf(pattern: string, args: readonly Value[], fault: (reason: string)
     if (left) return text.padEnd(Number(width));
     return text.padStart(Number(width), zero ? '0' : ' ');
   });
-  if (next < args.length) throw fault('it has more arguments than places for them');
+  if (next < args.length) throw fault('it has more arguments than format verbs');
   return made;
 }

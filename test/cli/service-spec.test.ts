@@ -334,6 +334,6 @@ describe('cli: flags of service create and update', () => {
 
   it('two different mounts at one place are refused', async () => {
     const mount = ['source=a,target=/data', 'source=b,target=/data/'];
-    await assert.rejects(create({ mount }), /--mount: two different ones for \/data/);
+    await assert.rejects(create({ mount }), /--mount: two different values for \/data/);
   });
 });

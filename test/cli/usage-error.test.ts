@@ -174,11 +174,14 @@ describe('shoald: flags', function () {
     [['--engine', 'magic'], /--engine "magic": write unix:\/\/\/PATH or simulated/],
     [['--host', 'http://x'], /--host "http:\/\/x": write unix:\/\/\/PATH or tcp/],
     [['--audit-log', 'audit.log'], /--audit-log "audit.log": write \/PATH, syslog/],
-    [['--tlskey', '/nowhere'], /--tlscert and --tlskey go together/],
+    [['--tlskey', '/nowhere'], /--tlscert and --tlskey must be used together/],
     [['--log-level', 'loud'], /--log-level <level>' argument 'loud' is invalid/],
     [['--name', '-'], /--name "-"/],
     [['--node-generic-resource', 'gpu'], /--node-generic-resource "gpu": write NAME=AMOUNT or NAME=ID/],
-    [['--node-generic-resource', 'gpu=2,gpu=u1'], /"gpu=u1": give gpu one amount, or every piece of it/],
+    [
+      ['--node-generic-resource', 'gpu=2,gpu=u1'],
+      /"gpu=u1": give gpu one amount, or a different ID for each unit/,
+    ],
     [['--node-generic-resource', 'gpu=u1', '--node-generic-resource', 'gpu=u1'], /"gpu=u1": give gpu one/],
   ];
   for (const [args, words] of wrong) {

@@ -94,7 +94,7 @@ describe('/metrics of real daemons', function () {
     assert.deepEqual(await ask(leader, '/ready'), [200, 'ready']);
     const [status, reason] = await ask(daemons[2]!, '/ready');
     assert.equal(status, 503);
-    assert.match(reason, /this node is in no swarm: run "shoal swarm init"/);
+    assert.match(reason, /this node is not in a swarm: run "shoal swarm init"/);
   });
 
   it('are zero on a node without a cluster', async () => {

@@ -129,7 +129,7 @@ function createPrivateFile(path: string): void {
     writeFileSync(path, '', { flag: 'wx', mode: 0o600 });
   } catch (error) {
     const exists = (error as NodeJS.ErrnoException).code === 'EEXIST';
-    const reason = exists ? 'it exists already. Remove it, or name another file' : messageOf(error);
+    const reason = exists ? 'it already exists. Remove it, or choose another file' : messageOf(error);
     throw new ShoalError('invalid-argument', `can't write ${path}: ${reason}`);
   }
 }

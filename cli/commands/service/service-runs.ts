@@ -54,7 +54,7 @@ function took({ StartedAt, EndedAt }: Run): string {
 }
 
 function outcome({ Outcome, EndedAt }: Run, nowMs: number): string {
-  if (Outcome === 'skipped') return 'Skipped: the previous run had not ended';
+  if (Outcome === 'skipped') return 'Skipped: the previous run had not finished';
   return EndedAt === undefined
     ? capital(Outcome)
     : `${capital(Outcome)} ${ago(EndedAt, nowMs).toLowerCase()}`;

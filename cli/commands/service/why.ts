@@ -49,7 +49,7 @@ export function addServiceWhy(service: Command, context: Context): void {
     for (const reason of why.Reasons) print(`${why.Name}: ${reason}`);
     for (const task of why.Tasks.filter(isOpen)) print(headline(task));
     if (why.Reasons.length === 0 && !why.Tasks.some(isOpen))
-      print(`${why.Name}: every task is as it should be`);
+      print(`${why.Name}: all tasks are in their desired state`);
     process.stdout.write('\n');
     printTimeline(why.Tasks, flags.tail);
   });
@@ -74,7 +74,7 @@ function isOpen(task: TaskWhy): boolean {
 
 function headline(task: TaskWhy): string {
   const where = task.Node === '' ? '' : ` on ${task.Node}`;
-  const reason = task.Reason === '' ? 'as it should be' : task.Reason;
+  const reason = task.Reason === '' ? 'in its desired state' : task.Reason;
   return `${task.Name} (${task.ID.slice(0, 12)}) is ${task.State}${where}: ${reason}`;
 }
 
@@ -85,6 +85,6 @@ function printTimeline(tasks: readonly TaskWhy[], tail: number): void {
       task.Timeline.map((moment) => ({ ...moment, task: `${task.Name} ${task.ID.slice(0, 12)}` })),
     )
     .sort((left, right) => (left.At < right.At ? -1 : left.At > right.At ? 1 : 0));
-  if (rows.length > tail) printNote(`${rows.length - tail} earlier events are left out (--tail all)`);
+  if (rows.length > tail) printNote(`${rows.length - tail} earlier events are not shown (use --tail all)`);
   printList(tail > 0 ? rows.slice(-tail) : [], columns, (row) => row.task, {});
 }

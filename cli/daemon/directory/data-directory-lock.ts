@@ -11,7 +11,7 @@ import { closeSync, openSync, statSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 
-const inUse = 'is in use by another shoald; stop that one, or give this one another directory';
+const inUse = 'is in use by another shoald; stop that daemon, or choose another directory';
 
 /** Takes the lock of `directory` until the process ends. Throws 'conflict' when another process has it. */
 export async function lockDataDirectory(directory: string): Promise<void> {

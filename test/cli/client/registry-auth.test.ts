@@ -103,7 +103,7 @@ describe('cli: credentials of registries', () => {
     helper('keys', 'echo credentials not found in native keychain; exit 1');
     assert.equal(headerOf('web'), undefined);
     helper('keys', 'echo the keychain is locked; exit 1');
-    assert.throws(() => headerOf('web'), /ended with status 1: the keychain is locked/);
+    assert.throws(() => headerOf('web'), /exited with status 1: the keychain is locked/);
     helper('keys', 'echo hello');
     assert.throws(() => headerOf('web'), /printed no JSON with a Username and a Secret/);
     configure({ credsStore: '../keys' });

@@ -322,7 +322,7 @@ dgram.Socket.prototype.send = refuse;
         const args = ['-H', 'unix:///nowhere/shoal.sock', 'backup', verb, file];
         const missing = await runProgram('shoal', args);
         assert.deepEqual([missing.status, missing.stdout], [1, '']);
-        assert.match(missing.stderr, /the key of the backup is needed: name its file with --key-file/);
+        assert.match(missing.stderr, /the key of the backup is needed: pass it with --key-file/);
         const wrong = await runProgram('shoal', args, { input: 'SHOALBACKUP-1-wrong\n' });
         assert.equal(wrong.status, 1);
         assert.match(wrong.stderr, /does not open the backup: it is sealed under the key that was given/);

@@ -166,7 +166,7 @@ describe('cli: a cluster of two', function () {
       'fail:exit-3',
     );
     assert.equal(given.status, 1);
-    assert.match(given.stderr, /1 of 1 tasks ended and will not be restarted.*exit.*3/);
+    assert.match(given.stderr, /1 of 1 tasks exited and will not be restarted.*exit.*3/);
     await first.out(
       'service',
       'create',

@@ -25,7 +25,7 @@ describe('cli: numbers that are too large', function () {
     ['service create --replicas 51 nginx', aboveLimit('51 replicas')],
     ['service create --mode replicated-job --replicas 60 nginx', aboveLimit('a MaxConcurrent of 60')],
     ['service create --autoscale-max 60 nginx', aboveLimit('a shoal.autoscale.max of 60')],
-    ['service create --publish 1-65535:1-65535 nginx', /65535 ports; 20000 are the most/],
+    ['service create --publish 1-65535:1-65535 nginx', /65535 ports; a service can have at most 20000/],
     ['service create --publish 1-5000 nginx', /5000 ports are published without a number/],
     ['service create --restart-delay 99999999h nginx', /--restart-delay: "99999999h" is too large/],
     ['swarm update --dispatcher-heartbeat 1ns', /HeartbeatPeriod must be from 100ms to 24h/],

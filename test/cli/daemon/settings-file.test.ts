@@ -40,10 +40,10 @@ describe('shoald: the settings file', () => {
     for (const [settings, message] of [
       [
         { 'log-levle': 'warn' },
-        /shoald\.json: "log-levle" is no setting of shoald; the settings are data-dir, /,
+        /shoald\.json: "log-levle" is not a setting of shoald; the settings are data-dir, /,
       ],
       [{ 'log-level': 'loud' }, /shoald\.json: option '--log-level <level>' argument 'loud' is invalid/],
-      [{ name: { a: 1 } }, /shoald\.json: "name" must be text/],
+      [{ name: { a: 1 } }, /shoald\.json: "name" must be a string/],
       [{ engine: 'tcp://x' }, /--engine "tcp:\/\/x"/],
       ['{"name": ', /shoald\.json is not valid JSON/],
       [[], /shoald\.json must contain one object/],

@@ -74,7 +74,7 @@ describe('cli: convergence', () => {
     );
     assert.equal(count(serviceProgress(again, tasks, tasks, [])), '0/2');
     const failed = [of(zero), of(task(1, 'failed', { desired: 'shutdown', error: 'exit 1' }))];
-    assert.match(serviceProgress(first, failed, failed, []).failure ?? '', /1 of 2 tasks ended.*exit 1/);
+    assert.match(serviceProgress(first, failed, failed, []).failure ?? '', /1 of 2 tasks exited.*exit 1/);
   });
 
   it('counts slots with and without tasks; the newest task of a slot counts', () => {
@@ -135,7 +135,7 @@ describe('cli: convergence', () => {
     const two = service(replicated(2), { restart: none });
     assert.match(
       serviceProgress(two, [done, failed], [done, failed], []).failure ?? '',
-      /1 of 2 tasks ended.*exit 3/,
+      /1 of 2 tasks exited.*exit 3/,
     );
   });
 

@@ -89,7 +89,7 @@ describe('cli: lists', () => {
     );
   });
   it('an unknown field is refused, with the names of the known ones', () => {
-    assert.throws(() => render('{{.Nope}}'), /\.Nope; there are \.ID \.Name \.Self/);
+    assert.throws(() => render('{{.Nope}}'), /\.Nope; valid fields are \.ID \.Name \.Self/);
   });
   it('formats durations as text and in Go’s form', () => {
     assert.deepEqual([0, 1000, 59_000, 60_000, 3_600_000, 49 * 3_600_000].map(duration), [

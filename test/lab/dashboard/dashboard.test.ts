@@ -93,7 +93,7 @@ describe('lab: the dashboard', () => {
     );
     await checkView(page);
     await page
-      .getByLabel('Files that it refers to')
+      .getByLabel('Referenced files')
       .setInputFiles({ name: 'password.txt', mimeType: 'text/plain', buffer: Buffer.from('first') });
     await press('Show plan');
     const plan = (await page.getByRole('list', { name: 'Plan' }).textContent()) ?? '';
@@ -197,7 +197,7 @@ describe('lab: the dashboard', () => {
     });
     await checkView(page);
     await page.keyboard.type('exit 3\n');
-    await page.getByText('The command ended with status 3.').waitFor();
+    await page.getByText('The command exited with status 3.').waitFor();
     await page.keyboard.press('Shift+Escape');
     await page.locator('button:focus', { hasText: 'Run' }).waitFor();
   });

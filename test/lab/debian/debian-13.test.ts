@@ -247,7 +247,7 @@ describe('lab: Debian 13 with systemd', function () {
     it('fails to start with invalid settings, says why, and is not started again', async () => {
       await configure('{"log-levl": "warn"}');
       await assert.rejects(h1.shell('systemctl restart shoald'), /Job for shoald.service failed/);
-      assert.match(await journal('-p err'), /shoald.json: "log-levl" is no setting of shoald/);
+      assert.match(await journal('-p err'), /shoald.json: "log-levl" is not a setting of shoald/);
       await assert.rejects(h1.shell('shoal node ls'), /systemctl status shoald/);
       assert.deepEqual([await unit(h1, 'ActiveState'), await unit(h1, 'NRestarts')], ['failed', '0']);
       await assert.rejects(h1.shell(`${installCommand()} --reinstall`), /shoald did not start/);

@@ -99,7 +99,7 @@ describe('lab: import of a Docker Swarm', () => {
     }
     assert.match(
       stdout,
-      /! secret app_password: a Swarm never returns .* \(needed by app_db\): give it with --secret/,
+      /! secret app_password: a secret’s content cannot be read from Swarm \(needed by app_db\): give it with --secret/,
     );
     assert.match(
       stdout,
@@ -160,7 +160,7 @@ describe('lab: import of a Docker Swarm', () => {
     await assert.rejects(ours.shoal('import', '--from', from, '--secret', 'app_password=/nowhere'), /ENOENT/);
     const { stdout } = await ours.shoal('import', '--from', from, ...given);
     assert.match(stdout, /\+ secret app_password\n\+ service app_db\n/);
-    assert.match(stdout, /= service app_web: exists already and is not changed/);
+    assert.match(stdout, /= service app_web: already exists and is not changed/);
     assert.equal((await serviceOf(ours, 'app_web')).Version.Index, before);
   });
 

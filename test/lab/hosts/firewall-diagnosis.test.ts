@@ -104,14 +104,14 @@ describe('lab: diagnosis of firewalls', function () {
         stdout,
         /✘ h2: a DNS query for web from the task to \S+ (got no answer|was answered with an error)/,
       );
-      assert.match(stdout, /^It ends at 0 of 2 tasks\.$/m);
+      assert.match(stdout, /^The connection reaches 0 of 2 tasks\.$/m);
       assert.equal(code, 1);
       await repair(
         /^h2: 4789\/udp \(vxlan.* from h1$/,
         /^h2: DNS queries of its tasks get no answer \(networks .*plain, secret\), because the nftables chain "inet host input" drops the queries$/,
       );
       await repair(
-        /^h2: connections between its tasks and those on h1 fail \(network secret\), .* out of WireGuard$/,
+        /^h2: connections between its tasks and those on h1 fail \(network secret\), .* traffic from the WireGuard tunnels$/,
       );
       await waitUntilHealthy();
     });
@@ -121,7 +121,7 @@ describe('lab: diagnosis of firewalls', function () {
     await withDroppingChain('forward', '', async () => {
       const { stdout } = await trace('web.h1', 'web:80');
       assert.match(stdout, /✘ web\S* \S+ on h2(\n {6}.*)*\n {6}✘ h1: a TCP connection .* got no answer/);
-      assert.match(stdout, /^It ends at 1 of 2 tasks\.$/m);
+      assert.match(stdout, /^The connection reaches 1 of 2 tasks\.$/m);
       await repair(
         /^h2: .*its tasks and those on h1 fail .*plain, secret\), .* "inet host forward" drops forwarded/,
       );

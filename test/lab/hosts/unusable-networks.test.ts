@@ -111,7 +111,7 @@ describe('lab: networks that a node can’t use', function () {
     );
     await assert.rejects(
       h1.shoal('service', 'update', '--label-add', 'a=b', 'old'),
-      /the tasks run, but on node h2, the rules/,
+      /the tasks are running, but on node h2, the rules/,
     );
     await waitForReason(h1, 'first', /no suitable node/);
     assert.deepEqual(await runningTasks(h1, 'first'), []);

@@ -164,7 +164,7 @@ describe('lab: a separate data path address, and no br_netfilter', () => {
         stdout,
         /h2: the TCP proxy of shoald, not nftables, accepts it and forwards it to 3 tasks/,
       );
-      assert.match(stdout, /It ends at 3 of 3 tasks\./);
+      assert.match(stdout, /The connection reaches 3 of 3 tasks\./);
       const { stdout: rules } = await second.exec('nft', 'list', 'table', 'inet', 'shoal');
       assert.ok(!rules.includes('8090') && rules.includes('8080'), rules);
       const { stdout: difference } = await first.shoal('network', 'diff', 'h2');

@@ -117,7 +117,7 @@ describe('lab: published ports without nft', () => {
     assert.match(stdout, /Data plane:\t\tproxy: nftables can't be used/);
     assert.match(
       stdout,
-      /Limits:\t\tports published in ingress mode are answered by a TCP proxy of shoald: not over UDP/,
+      /Limits:\t\tports published in ingress mode are served by a TCP proxy in shoald: UDP is not supported/,
     );
   });
 

@@ -219,7 +219,7 @@ describe('lab: managers that are lost for good', () => {
       key = /SHOALBACKUP-1-\S+/.exec(stdout)?.[0] ?? '';
       assert.notEqual(key, '', 'without autolock a key is made and printed');
       assert.equal(statSync(file).mode & 0o777, 0o600);
-      await assert.rejects(follower.shoal('backup', 'create', file), /exists already/);
+      await assert.rejects(follower.shoal('backup', 'create', file), /already exists/);
     });
 
     it('can be checked on a host without a daemon, and is refused with another key', async () => {

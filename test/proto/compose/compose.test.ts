@@ -178,7 +178,7 @@ describe('compose: errors have their line', () => {
     [
       web('ports: ["1-65535:1-65535"]'),
       [
-        'compose.yml:4: services.web.ports[0]: invalid port "1-65535:1-65535": a range of 65535 ports; 20000 are the most that a service can have',
+        'compose.yml:4: services.web.ports[0]: invalid port "1-65535:1-65535": a range of 65535 ports; a service can have at most 20000',
       ],
     ],
     [

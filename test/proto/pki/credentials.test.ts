@@ -50,8 +50,8 @@ describe('join tokens', () => {
       /last part has 22 characters instead of 25/,
     ],
     ['with a short digest', `SWMTKN-1-${digest.slice(1)}-${secret}`, /third part has 49 characters/],
-    ['with something behind', `SWMTKN-1-${digest}-${secret}-x`, /more parts than the four/],
-    ['in capitals', `SWMTKN-1-${digest}-${secret.toUpperCase()}`, /other than small letters/],
+    ['with something behind', `SWMTKN-1-${digest}-${secret}-x`, /more than four parts/],
+    ['in capitals', `SWMTKN-1-${digest}-${secret.toUpperCase()}`, /other than lowercase letters/],
   ];
   for (const [what, text, expected] of malformed) {
     it(`are rejected with a reason when ${what}`, () => {

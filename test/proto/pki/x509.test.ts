@@ -100,7 +100,7 @@ describe('certificates', () => {
 
   it('are not issued for requests that are not signed by their own key, invalid or too large', async () => {
     const other = await webcrypto.subtle.generateKey(p256, true, ['sign', 'verify']);
-    await assert.rejects(sign(await request(p256, '', other), root), /signature is not by its own key/);
+    await assert.rejects(sign(await request(p256, '', other), root), /not signed with its own key/);
     await assert.rejects(sign('', root), /not a certificate request in PEM/);
     await assert.rejects(sign(root.certificatePem, root), /not a certificate request in PEM/);
     const broken = '-----BEGIN CERTIFICATE REQUEST-----\nAAAA\n-----END CERTIFICATE REQUEST-----\n';
@@ -118,11 +118,14 @@ describe('certificates', () => {
       () => verifyIdentity({ ...identity, rootsPem: other.certificatePem }),
       /not issued by the trusted root/,
     );
-    assert.throws(() => verifyIdentity({ ...identity, keyPem: other.keyPem }), /private key beside it/);
+    assert.throws(
+      () => verifyIdentity({ ...identity, keyPem: other.keyPem }),
+      /does not match its private key/,
+    );
     assert.equal(fitsKey(certificatePem, 'no key'), false);
     assert.equal(leadsToRoots(certificatePem, other.certificatePem + root.certificatePem), true);
     assert.throws(() => readCertificates('nothing'), /no certificate found/);
-    assert.throws(() => readNodeCertificate(root.certificatePem), /not one of a cluster node/);
+    assert.throws(() => readNodeCertificate(root.certificatePem), /does not belong to a cluster node/);
   });
 
   it('of a node can’t sign others', async () => {

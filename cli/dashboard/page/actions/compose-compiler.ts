@@ -21,7 +21,7 @@ export async function compile(
     if ((paths.get(base) ?? path) !== path)
       throw new Error(`${paths.get(base)} has the same name; rename one of them`);
     paths.set(base, path);
-    if (!contents.has(base)) throw new Error('choose it under "Files that it refers to"');
+    if (!contents.has(base)) throw new Error('choose it under "Referenced files"');
     return contents.get(base);
   };
   const environment = Object.fromEntries(

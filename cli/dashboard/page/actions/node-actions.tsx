@@ -27,8 +27,8 @@ export function NodeActions({ node }: { node: NodeRow }) {
       run={() => set('drain')}
     >
       <p>
-        The node has {counted(tasksOn(node).length, 'task')}. Tasks move to other nodes in the order and pace
-        of each service’s updates.
+        The node has {counted(tasksOn(node).length, 'task')}. Tasks move to other nodes according to each
+        service’s update settings.
       </p>
     </Dialog>
   );

@@ -74,7 +74,7 @@ function Restart(service: ServiceRow) {
   };
   return (
     <Dialog title={`${verb} ${Name}`} verb={verb} command={['service', 'update', '--force', Name]} run={run}>
-      {!isJob(service) && <p>All tasks are replaced, in the order and pace of the service’s updates.</p>}
+      {!isJob(service) && <p>All tasks are replaced, according to the service’s update settings.</p>}
     </Dialog>
   );
 }

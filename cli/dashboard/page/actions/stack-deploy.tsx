@@ -71,7 +71,7 @@ function Deploy({ stack, source }: { stack: string; source: string }) {
             <input type="file" onChange={(event) => load(event.currentTarget.files?.[0])} />
           </label>
           <label>
-            Files that it refers to
+            Referenced files
             <input
               type="file"
               multiple

@@ -42,7 +42,7 @@ export async function runInTerminal(
   const { ExitCode } = await call<{ ExitCode: number | null }>('GET', `/exec/${Id}/json`);
   return ExitCode === null
     ? 'The connection to the command was closed.'
-    : `The command ended with status ${ExitCode}.`;
+    : `The command exited with status ${ExitCode}.`;
 }
 
 function openTerminal({ element, screenReaderMode, signal, onLeave }: Options): Terminal {

@@ -114,7 +114,7 @@ async function follow(signal: AbortSignal): Promise<void> {
     });
     isFirst = false;
   }
-  throw new Error('The manager ended the connection.');
+  throw new Error('The manager closed the connection.');
 }
 
 function apply<K extends RowKind>(kind: K, messages: readonly OverviewMessage[], isFirst: boolean): void {
