@@ -253,7 +253,7 @@ describe('tidy', () => {
 
   it('adapters own their effects', () => {
     const owners: Record<string, RegExp> = {
-      dockerode: /^agent\/engine\/docker\/docker-engine\.ts$/,
+      dockerode: /^test\//,
       '@peculiar/x509': /^proto\/pki\/x509\.ts$/,
       express: /^manager\/api\//,
       pino: /^cli\/daemon\/log\.ts$/,

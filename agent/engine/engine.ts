@@ -5,7 +5,7 @@
  *
  * It executes requests and reports state; it decides nothing and has no notion of a cluster. Errors:
  * ShoalError 'unavailable' while the engine does not answer, 'not-found' for a container or image that does
- * not exist, 'invalid-argument' for what the engine rejects, with its own message.
+ * not exist, 'invalid-argument' or 'permission-denied' for what the engine rejects, with its own message.
  */
 import type { Duplex } from 'node:stream';
 import type { ExecCommand } from '../../proto/objects/exec-command.ts';

@@ -4,9 +4,9 @@
  * engine does not record these runs.
  */
 import type { Duplex } from 'node:stream';
+import { frames } from '../../proto/engine/stream-frames.ts';
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 import type { ContainerHealthCheck, EngineExecs } from './engine.ts';
-import { frames } from './stream-decoder.ts';
 
 /**
  * The part of a container's Config that defines its health check; `Test` is the image's where the request has

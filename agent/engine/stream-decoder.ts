@@ -1,7 +1,7 @@
 /** Decodes the streams of the Docker Engine API: lines of JSON, and logs (multiplexed or plain). */
+import { frames, streamNumbers } from '../../proto/engine/stream-frames.ts';
 import type { EngineLogLine } from './engine.ts';
 
-const headerBytes = 8;
 const newline = 0x0a;
 const space = 0x20;
 const partBytes = 16 * 1024;
@@ -19,22 +19,6 @@ export async function* jsonLines(source: AsyncIterable<Uint8Array>): AsyncGenera
   if (rest.trim() !== '') yield JSON.parse(rest);
 }
 
-/** The frames of a multiplexed stream: 8 bytes of header (stream, three zeros, length), then the payload. */
-export async function* frames(
-  source: AsyncIterable<Uint8Array>,
-): AsyncGenerator<{ stream: EngineLogLine['stream']; data: Buffer }> {
-  let rest: Buffer = Buffer.alloc(0);
-  for await (const chunk of source) {
-    rest = rest.length === 0 ? Buffer.from(chunk) : Buffer.concat([rest, chunk]);
-    while (rest.length >= headerBytes) {
-      const end = headerBytes + rest.readUInt32BE(4);
-      if (rest.length < end) break;
-      yield { stream: rest[0] === 2 ? 'stderr' : 'stdout', data: rest.subarray(headerBytes, end) };
-      rest = rest.subarray(end);
-    }
-  }
-}
-
 /**
  * The messages of a log stream that was requested with timestamps. `hasDetails`: it was requested with details, too.
  * A message is a line with its line break, or a part of a long line: the engine stores 16 KiB at a time, and puts the
@@ -48,7 +32,8 @@ export async function* logLines(
     for await (const message of terminalMessages(source, hasDetails))
       yield lineOf('stdout', message, hasDetails);
   } else {
-    for await (const { stream, data } of frames(source)) yield lineOf(stream, data, hasDetails);
+    for await (const { stream, data } of frames(source))
+      yield lineOf(stream === streamNumbers.stderr ? 'stderr' : 'stdout', data, hasDetails);
   }
 }
 

@@ -44,7 +44,7 @@ export async function bundle({
     legalComments: 'none',
     // Packages work without their native modules.
     external: ['*.node'],
-    plugins: [withoutSsh, originalPlaces(join(root, folder))],
+    plugins: [originalPlaces(join(root, folder))],
     banner: { js: placeFunctions },
     metafile: true,
     write: false,
@@ -100,17 +100,6 @@ export async function bundlePage(root: string, target: string): Promise<Metafile
 function asAscii(code: string): string {
   return code.replace(/[\u0080-\uffff]/g, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}`);
 }
-
-/** dockerode loads an SSH client with a WebAssembly module at its start. The daemon reaches its engine by a local socket only. */
-const withoutSsh: Plugin = {
-  name: 'without-ssh',
-  setup({ onLoad }) {
-    onLoad({ filter: /docker-modem\/lib\/ssh\.js$/ }, () => ({
-      contents:
-        "module.exports = () => { throw new Error('shoald does not reach engines over SSH; unset DOCKER_HOST'); };",
-    }));
-  },
-};
 
 /** Modules find files next to them (threads, .proto files, package.json) by their original paths. */
 function originalPlaces(folder: string): Plugin {

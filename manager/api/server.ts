@@ -17,8 +17,10 @@ import express, {
   Router,
 } from 'express';
 import { errorResponse } from '../../proto/api/http-errors.ts';
+import { EngineClient } from '../../proto/engine/engine-client.ts';
 import { lockedMessage } from '../../proto/pki/credentials.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { maximumMinor, minimumMinor } from '../../proto/runtime/version.ts';
 import type { TaskExec } from '../exec/task-exec.ts';
 import { Access, type Destination, type RequestHead } from './access/access.ts';
 import { ApiTls, type TlsMaterial } from './access/api-tls.ts';
@@ -27,7 +29,6 @@ import { peerOf } from './access/connections.ts';
 import { isChange, mayUseEngine } from './access/route-rights.ts';
 import type { ApiHost } from './api-host.ts';
 import { createContainer, makesContainer } from './engine/container-create.ts';
-import { EngineClient } from './engine/engine-client.ts';
 import { proxyRequest, refuseRequest } from './engine/engine-proxy.ts';
 import { headOf, hijackConnection, refuseConnection } from './engine/hijack.ts';
 import { auditRoutes } from './extensions/audit.ts';
@@ -45,7 +46,7 @@ import { usageRoutes } from './extensions/overview/usage.ts';
 import { stackRoutes } from './extensions/stacks.ts';
 import { type TcpService, userRoutes } from './extensions/users.ts';
 import { whyRoutes } from './extensions/why.ts';
-import { maximumMinor, minimumMinor, scopeOf, setScope } from './http/request.ts';
+import { scopeOf, setScope } from './http/request.ts';
 import { isEngineRequest, isHandledWhileLocked, isHijacked, readTarget } from './request-routing.ts';
 import { eventRoutes } from './routes/events.ts';
 import { logRoutes } from './routes/logs.ts';

@@ -1,4 +1,4 @@
-/** The version of this package. */
+/** The version of this package, and the versions of the Docker Engine API that it serves. */
 import { createRequire } from 'node:module';
 
 let version: string | undefined;
@@ -20,3 +20,7 @@ function readVersion(): string {
   }
   return 'unknown';
 }
+
+/** Minor versions of API 1.x that are served. */
+export const minimumMinor = 24;
+export const maximumMinor = 52;

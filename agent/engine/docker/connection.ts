@@ -1,11 +1,13 @@
 /**
- * A connection to the engine for forwarded bytes. An engine may close the connection while it still receives
+ * Opens connections to the engine. An engine may close the connection while it still receives
  * data, e.g. a build's context, after it has sent a response. As with plain sockets, a failed write must not
  * discard data that was received: the reader still gets all of it, then the end.
  */
-import net from 'node:net';
 
-export class EngineConnection extends net.Socket {
+import net from 'node:net';
+import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+
+class EngineConnection extends net.Socket {
   override _write(chunk: unknown, encoding: BufferEncoding, callback: (error?: Error | null) => void): void {
     super._write(chunk, encoding, () => callback());
   }
@@ -25,4 +27,22 @@ export class EngineConnection extends net.Socket {
     this.read(0);
     return this;
   }
+}
+
+/** Connects to `unix:///path`, a plain path, or `tcp://host:port`. */
+export function connectEngine(address: string): Promise<net.Socket> {
+  const socket = new EngineConnection({ allowHalfOpen: true });
+  return new Promise((resolve, reject) => {
+    socket.once('error', (error) => {
+      const message = `Cannot connect to the container engine at ${address}: ${messageOf(error)}. Is it running?`;
+      reject(new ShoalError('unavailable', message, { cause: error }));
+    });
+    socket.connect(endpointOf(address), () => resolve(socket));
+  });
+}
+
+function endpointOf(address: string): net.SocketConnectOpts {
+  const url = /^(tcp|http):\/\//.test(address) ? new URL(address.replace(/^tcp:/, 'http:')) : undefined;
+  if (url === undefined) return { path: address.replace(/^unix:\/\//, '') };
+  return { host: url.hostname, port: Number(url.port || 2375), noDelay: true };
 }

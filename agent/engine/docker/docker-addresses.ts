@@ -1,7 +1,8 @@
 /** Reads the addresses of the engine's containers: those that they have, and those that they get again when they start. */
+
+import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import type { AddressedContainer } from '../engine.ts';
-import type { DockerApi } from './docker-api.ts';
 
 interface Endpoint {
   readonly IPAddress?: string;
@@ -21,12 +22,12 @@ interface InspectedContainer extends ListedContainer {
   readonly HostConfig?: { readonly Dns?: readonly string[] | null };
 }
 
-export async function addressesInUse(api: DockerApi): Promise<ReadonlySet<string>> {
+export async function addressesInUse(api: EngineClient): Promise<ReadonlySet<string>> {
   return new Set((await list(api)).flatMap(endpointsOf).flatMap(({ addresses }) => addresses));
 }
 
 export async function containersAt(
-  api: DockerApi,
+  api: EngineClient,
   wanted: ReadonlySet<string>,
 ): Promise<AddressedContainer[]> {
   const found = (await list(api)).filter((container) =>
@@ -35,14 +36,14 @@ export async function containersAt(
   return (await Promise.all(found.map(({ Id }) => inspect(api, Id)))).flat();
 }
 
-function list(api: DockerApi): Promise<ListedContainer[]> {
-  return api.json({ method: 'GET', path: '/containers/json', query: { all: true } });
+function list(api: EngineClient): Promise<ListedContainer[]> {
+  return api.get('/containers/json', { all: true });
 }
 
 /** Empty for a container that has been removed meanwhile. */
-async function inspect(api: DockerApi, id: string): Promise<AddressedContainer[]> {
+async function inspect(api: EngineClient, id: string): Promise<AddressedContainer[]> {
   try {
-    const container = await api.json<InspectedContainer>({ method: 'GET', path: `/containers/${id}/json` });
+    const container = await api.get<InspectedContainer>(`/containers/${id}/json`);
     const { Name, Config, HostConfig } = container;
     const names = { name: Name.replace(/^\//, ''), hostname: Config.Hostname ?? '' };
     return [{ id, ...names, nameservers: HostConfig?.Dns ?? [], endpoints: endpointsOf(container) }];

@@ -3,10 +3,13 @@
  * only user of the engine's socket. Requests contain no API version: engines drop old ones, and every field
  * used here has kept its meaning since 1.41. It keeps no state of containers.
  */
-import Docker from 'dockerode';
+
+import type { Duplex } from 'node:stream';
+import { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { GenericResource } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, type Random, silentLog } from '../../../proto/runtime/runtime.ts';
+import { paddedRegistryAuth } from '../../../proto/syntax/image-registry.ts';
 import { diskUseOf } from '../disk-use.ts';
 import type {
   ContainerRequest,
@@ -21,10 +24,9 @@ import type {
 } from '../engine.ts';
 import { ImagePuller, withTag } from '../image-puller.ts';
 import { jsonLines, logLines } from '../stream-decoder.ts';
-import { EngineConnection } from './connection.ts';
+import { connectEngine } from './connection.ts';
 import { type InspectAnswer, stateOf } from './container-state.ts';
 import { addressesInUse, containersAt } from './docker-addresses.ts';
-import { DockerApi, errorOf, type Modem } from './docker-api.ts';
 import { followEvents } from './docker-events.ts';
 import { DockerExecs } from './docker-execs.ts';
 import { DockerStats } from './docker-stats.ts';
@@ -57,14 +59,16 @@ export class DockerEngine implements Engine {
   readonly execs: DockerExecs;
   readonly meter: DockerStats;
   readonly storage: DockerStorage;
-  readonly #api: DockerApi;
+  readonly #address: string;
+  readonly #api: EngineClient;
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #log: Log;
   readonly #images: ImagePuller;
 
   constructor(options: DockerEngineOptions) {
-    this.#api = new DockerApi(modemFor(options.address), options.address);
+    this.#address = options.address;
+    this.#api = new EngineClient({ clock: options.clock, connectEngine: () => this.connect() });
     this.execs = new DockerExecs(this.#api);
     this.meter = new DockerStats(this.#api);
     this.storage = new DockerStorage(this.#api);
@@ -81,7 +85,7 @@ export class DockerEngine implements Engine {
   }
 
   async describe(): Promise<EngineDescription> {
-    const info = await this.#api.json<{
+    const info = await this.#api.get<{
       ID: string;
       Name: string;
       Architecture: string;
@@ -95,7 +99,7 @@ export class DockerEngine implements Engine {
       FirewallBackend?: { Driver?: string } | null;
       DockerRootDir?: string;
       SecurityOptions?: string[] | null;
-    }>({ method: 'GET', path: `/info` });
+    }>('/info');
     const plugins = Object.entries(info.Plugins ?? {})
       .flatMap(([type, names]) => (names ?? []).map((name) => ({ type, name })))
       .sort((a, b) => (a.type === b.type ? (a.name < b.name ? -1 : 1) : a.type < b.type ? -1 : 1));
@@ -130,21 +134,20 @@ export class DockerEngine implements Engine {
       | { EndpointsConfig?: Record<string, unknown> }
       | undefined;
     const [first, ...others] = Object.entries(networking?.EndpointsConfig ?? {});
-    const { Id: id } = await this.#api.json<{ Id: string }>({
-      method: 'POST',
-      path: `/containers/create`,
-      query: { name: request.name },
-      body: {
+    const { Id: id } = await this.#api.post<{ Id: string }>(
+      '/containers/create',
+      {
         ...request.config,
         Image: request.image,
         Labels: request.labels,
         NetworkingConfig: { EndpointsConfig: first === undefined ? {} : Object.fromEntries([first]) },
       },
-    });
+      { name: request.name },
+    );
     try {
       for (const [network, endpoint] of others) {
         const path = `/networks/${encodeURIComponent(network)}/connect`;
-        await this.#api.json({ method: 'POST', path, body: { Container: id, EndpointConfig: endpoint } });
+        await this.#api.post(path, { Container: id, EndpointConfig: endpoint });
       }
     } catch (error) {
       await this.remove(id).catch((removal: unknown) =>
@@ -159,22 +162,22 @@ export class DockerEngine implements Engine {
   }
 
   async start(containerId: string): Promise<void> {
-    await this.#api.json({ method: 'POST', path: containerPath(containerId, '/start') });
+    await this.#api.post(containerPath(containerId, '/start'));
   }
 
   async stop(containerId: string, graceMs: number): Promise<void> {
     const query = { t: Math.ceil(graceMs / 1000) };
-    await this.#api.json({ method: 'POST', path: containerPath(containerId, '/stop'), query });
+    await this.#api.post(containerPath(containerId, '/stop'), undefined, query);
   }
 
   async signal(containerId: string, signal: string): Promise<void> {
-    await this.#api.json({ method: 'POST', path: containerPath(containerId, '/kill'), query: { signal } });
+    await this.#api.post(containerPath(containerId, '/kill'), undefined, { signal });
   }
 
   async remove(containerId: string): Promise<void> {
     const query = { v: true, force: true };
     try {
-      await this.#api.json({ method: 'DELETE', path: containerPath(containerId), query });
+      await this.#api.delete(containerPath(containerId), query);
     } catch (error) {
       // Another client is already removing it, which is as good.
       if (!isShoalError(error, 'already-exists') || !/already in progress/.test(messageOf(error)))
@@ -201,11 +204,7 @@ export class DockerEngine implements Engine {
 
   async list(labels: Readonly<Record<string, string>>): Promise<readonly ContainerState[]> {
     const filters = JSON.stringify({ label: labelFilters(labels) });
-    const found = await this.#api.json<{ Id: string }[]>({
-      method: 'GET',
-      path: `/containers/json`,
-      query: { all: true, filters },
-    });
+    const found = await this.#api.get<{ Id: string }[]>('/containers/json', { all: true, filters });
     const states = await Promise.all(
       found.map(({ Id }) =>
         this.inspect(Id).catch((error: unknown) => {
@@ -264,16 +263,15 @@ export class DockerEngine implements Engine {
 
   async removeNetwork(name: string, endedLabel?: string): Promise<boolean> {
     // An engine would remove a network that only stopped containers use, and these could then not be started.
-    const users = await this.#api.json<{ State?: string; Labels?: Record<string, string> | null }[]>({
-      method: 'GET',
-      path: `/containers/json`,
-      query: { all: true, filters: JSON.stringify({ network: [name] }) },
-    });
+    const users = await this.#api.get<{ State?: string; Labels?: Record<string, string> | null }[]>(
+      '/containers/json',
+      { all: true, filters: JSON.stringify({ network: [name] }) },
+    );
     const isEnded = ({ State, Labels }: (typeof users)[number]) =>
       endedLabel !== undefined && State === 'exited' && Labels?.[endedLabel] !== undefined;
     if (!users.every(isEnded)) return false;
     try {
-      await this.#api.json({ method: 'DELETE', path: `/networks/${encodeURIComponent(name)}` });
+      await this.#api.delete(`/networks/${encodeURIComponent(name)}`);
     } catch (error) {
       if (isShoalError(error, 'not-found')) return true;
       if (isShoalError(error) && /active endpoints|in use/.test(error.message)) return false;
@@ -296,29 +294,24 @@ export class DockerEngine implements Engine {
   }
 
   watch(listener: (event: EngineEvent) => void, signal: AbortSignal): void {
-    void followEvents({ api: this.#api, clock: this.#clock, random: this.#random }, listener, signal);
+    void followEvents({ api: this.#api, address: this.#address, random: this.#random }, listener, signal);
   }
 
-  connect(): Promise<EngineConnection> {
-    const { address } = this.#api;
-    const socket = new EngineConnection({ allowHalfOpen: true });
-    return new Promise((resolve, reject) => {
-      socket.once('error', (error) => reject(errorOf(error, address)));
-      socket.connect(endpointOf(address), () => resolve(socket));
-    });
+  connect(): Promise<Duplex> {
+    return connectEngine(this.#address);
   }
 
   async facts() {
     const [info, version] = await Promise.all([
-      this.#api.json<Record<string, unknown>>({ method: 'GET', path: `/info` }),
-      this.#api.json<Record<string, unknown>>({ method: 'GET', path: '/version' }),
+      this.#api.get<Record<string, unknown>>('/info'),
+      this.#api.get<Record<string, unknown>>('/version'),
     ]);
     return { info, version };
   }
 
   async #hasImage(image: string): Promise<boolean> {
     try {
-      await this.#api.json({ method: 'GET', path: `/images/${encodeURIComponent(image)}/json` });
+      await this.#api.get(`/images/${encodeURIComponent(image)}/json`);
       return true;
     } catch (error) {
       if (isShoalError(error, 'unavailable')) throw error;
@@ -336,7 +329,7 @@ export class DockerEngine implements Engine {
       method: 'POST',
       path: `/images/create`,
       query: { fromImage: withTag(image) },
-      registryAuth,
+      headers: registryAuth ? { 'X-Registry-Auth': paddedRegistryAuth(registryAuth) } : {},
       signal,
     });
     for await (const step of jsonLines(source)) {
@@ -349,15 +342,11 @@ export class DockerEngine implements Engine {
   }
 
   #inspect(containerId: string): Promise<InspectAnswer> {
-    return this.#api.json<InspectAnswer>({ method: 'GET', path: containerPath(containerId, '/json') });
+    return this.#api.get<InspectAnswer>(containerPath(containerId, '/json'));
   }
 
   #networks(filters: Readonly<Record<string, readonly string[]>>): Promise<NetworkAnswer[]> {
-    return this.#api.json<NetworkAnswer[]>({
-      method: 'GET',
-      path: `/networks`,
-      query: { filters: JSON.stringify(filters) },
-    });
+    return this.#api.get<NetworkAnswer[]>('/networks', { filters: JSON.stringify(filters) });
   }
 
   /**
@@ -387,19 +376,15 @@ export class DockerEngine implements Engine {
       ...(gateway === undefined ? {} : { Gateway: gateway }),
       ...(ipRange === undefined ? {} : { IPRange: ipRange }),
     }));
-    await this.#api.json({
-      method: 'POST',
-      path: `/networks/create`,
-      body: {
-        Name: request.name,
-        CheckDuplicate: true,
-        Driver: 'bridge',
-        Internal: request.internal,
-        EnableIPv6: request.subnets.some(({ subnet }) => subnet.includes(':')),
-        Options: request.options,
-        Labels: request.labels,
-        ...(configs.length === 0 ? {} : { IPAM: { Driver: 'default', Config: configs } }),
-      },
+    await this.#api.post('/networks/create', {
+      Name: request.name,
+      CheckDuplicate: true,
+      Driver: 'bridge',
+      Internal: request.internal,
+      EnableIPv6: request.subnets.some(({ subnet }) => subnet.includes(':')),
+      Options: request.options,
+      Labels: request.labels,
+      ...(configs.length === 0 ? {} : { IPAM: { Driver: 'default', Config: configs } }),
     });
   }
 }
@@ -413,20 +398,6 @@ function remappedRootOf(securityOptions: readonly string[], directory: string): 
 /** Whether a network was rejected because another one has its name or subnet. */
 function isTaken(error: unknown): boolean {
   return isShoalError(error) && error.code !== 'unavailable' && /overlap|already exists/.test(error.message);
-}
-
-/** `unix:///path`, a plain path, or `tcp://host:port`. */
-function endpointOf(address: string): { path: string } | { host: string; port: number } {
-  const url = /^(tcp|http):\/\//.test(address) ? new URL(address.replace(/^tcp:/, 'http:')) : undefined;
-  if (url === undefined) return { path: address.replace(/^unix:\/\//, '') };
-  return { host: url.hostname, port: Number(url.port || 2375) };
-}
-
-function modemFor(address: string): Modem {
-  const at = endpointOf(address);
-  // dockerode takes what is not given from DOCKER_HOST, and prefers a host to a socket.
-  const docker = new Docker({ protocol: 'http', ...('path' in at ? { host: '', socketPath: at.path } : at) });
-  return docker.modem as Modem;
 }
 
 function containerPath(containerId: string, rest = ''): string {

@@ -2,11 +2,12 @@
  * Follows the Docker Engine's events, reconnecting for ever. In: the engine's API. Out: events of containers,
  * and whether the engine answers. A process that hangs keeps its connections open, so it is pinged regularly.
  */
+
+import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
-import { type Clock, delay, type Random, type Timer } from '../../../proto/runtime/runtime.ts';
+import { delay, type Random, type Timer } from '../../../proto/runtime/runtime.ts';
 import type { ContainerAction, EngineEvent } from '../engine.ts';
 import { jsonLines } from '../stream-decoder.ts';
-import type { DockerApi } from './docker-api.ts';
 
 const firstReconnectMs = 100;
 const lastReconnectMs = 2_000;
@@ -16,8 +17,8 @@ const pingTimeoutMs = 10_000;
 const watchedActions = ['start', 'die', 'oom', 'destroy', 'health_status', 'connect'] as const;
 
 export interface EventSource {
-  readonly api: DockerApi;
-  readonly clock: Clock;
+  readonly api: EngineClient;
+  readonly address: string;
   readonly random: Random;
 }
 
@@ -27,7 +28,7 @@ export async function followEvents(
   listener: (event: EngineEvent) => void,
   signal: AbortSignal,
 ): Promise<void> {
-  const { clock, random } = source;
+  const { api, random } = source;
   let waitMs = firstReconnectMs;
   let isLost = false;
   while (!signal.aborted) {
@@ -38,7 +39,7 @@ export async function followEvents(
     if (signal.aborted) return;
     if (!isLost) listener({ kind: 'engine-lost', reason });
     isLost = true;
-    await delay(clock, waitMs * (0.5 + random.float() / 2));
+    await delay(api.clock, waitMs * (0.5 + random.float() / 2));
     waitMs = Math.min(waitMs * 2, lastReconnectMs);
   }
 }
@@ -80,22 +81,22 @@ async function readEvents(
 }
 
 /** Aborts `connection` when the engine does not answer a ping. The function returned stops the pings. */
-function startPings({ api, clock }: EventSource, connection: AbortController): () => void {
+function startPings({ api, address }: EventSource, connection: AbortController): () => void {
   const { signal } = connection;
-  const silence = `the container engine at ${api.address} has not answered for ${pingTimeoutMs / 1000} s`;
+  const silence = `the container engine at ${address} has not answered for ${pingTimeoutMs / 1000} s`;
   let timer: Timer | undefined;
   let ping = new AbortController();
   let isStopped = false;
   const sendPing = (): void => {
     ping = new AbortController();
-    timer = clock.after(pingTimeoutMs, () => {
+    timer = api.clock.after(pingTimeoutMs, () => {
       ping.abort(new ShoalError('unavailable', silence));
       connection.abort(new ShoalError('unavailable', silence));
     });
     // An error response is an answer, too; the event stream itself shows when the engine can't be reached.
     const answered = (): void => {
       timer?.cancel();
-      if (!isStopped && !signal.aborted) timer = clock.after(pingEveryMs, sendPing);
+      if (!isStopped && !signal.aborted) timer = api.clock.after(pingEveryMs, sendPing);
     };
     api.json({ method: 'GET', path: '/_ping', signal: ping.signal }).then(answered, answered);
   };

@@ -1,21 +1,20 @@
 /** Runs commands in containers of a Docker Engine through its API. It keeps no state. */
 import type { Duplex } from 'node:stream';
+import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { ExecCommand } from '../../../proto/objects/exec-command.ts';
 import type { EngineExecs } from '../engine.ts';
-import type { DockerApi } from './docker-api.ts';
 
 export class DockerExecs implements EngineExecs {
-  readonly #api: DockerApi;
+  readonly #api: EngineClient;
 
-  constructor(api: DockerApi) {
+  constructor(api: EngineClient) {
     this.#api = api;
   }
 
   async create(containerId: string, request: ExecCommand): Promise<string> {
-    const { Id } = await this.#api.json<{ Id: string }>({
-      method: 'POST',
-      path: `/containers/${encodeURIComponent(containerId)}/exec`,
-      body: {
+    const { Id } = await this.#api.post<{ Id: string }>(
+      `/containers/${encodeURIComponent(containerId)}/exec`,
+      {
         Cmd: request.command,
         Env: request.env,
         User: request.user,
@@ -27,35 +26,26 @@ export class DockerExecs implements EngineExecs {
         Privileged: request.privileged,
         ...(request.detachKeys === '' ? {} : { DetachKeys: request.detachKeys }),
       },
-    });
+    );
     return Id;
   }
 
   start(execId: string, tty: boolean): Promise<Duplex> {
-    return this.#api.hijack({
-      method: 'POST',
-      path: `/exec/${execId}/start`,
-      body: { Detach: false, Tty: tty },
-    });
+    return this.#api.hijack(`/exec/${execId}/start`, { Detach: false, Tty: tty });
   }
 
   async startDetached(execId: string): Promise<void> {
-    await this.#api.json({ method: 'POST', path: `/exec/${execId}/start`, body: { Detach: true } });
+    await this.#api.post(`/exec/${execId}/start`, { Detach: true });
   }
 
   async resize(execId: string, height: number, width: number): Promise<void> {
-    await this.#api.json({
-      method: 'POST',
-      path: `/exec/${execId}/resize`,
-      query: { h: height, w: width },
-    });
+    await this.#api.post(`/exec/${execId}/resize`, undefined, { h: height, w: width });
   }
 
   async inspect(execId: string): Promise<{ isRunning: boolean; exitCode: number }> {
-    const { Running, ExitCode } = await this.#api.json<{ Running: boolean; ExitCode: number | null }>({
-      method: 'GET',
-      path: `/exec/${execId}/json`,
-    });
+    const { Running, ExitCode } = await this.#api.get<{ Running: boolean; ExitCode: number | null }>(
+      `/exec/${execId}/json`,
+    );
     return { isRunning: Running, exitCode: ExitCode ?? 0 };
   }
 }

@@ -1,6 +1,7 @@
 /** Reads the resource usage of a Docker Engine's containers through its API. It keeps no state. */
+
+import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { EngineStats } from '../engine.ts';
-import type { DockerApi } from './docker-api.ts';
 
 interface StatsAnswer {
   cpu_stats?: { cpu_usage?: { total_usage?: number } };
@@ -8,18 +9,17 @@ interface StatsAnswer {
 }
 
 export class DockerStats implements EngineStats {
-  readonly #api: DockerApi;
+  readonly #api: EngineClient;
 
-  constructor(api: DockerApi) {
+  constructor(api: EngineClient) {
     this.#api = api;
   }
 
   async measure(containerId: string): Promise<{ cpuNanos: number; memoryBytes: number }> {
-    const { cpu_stats: cpu, memory_stats: memory } = await this.#api.json<StatsAnswer>({
-      method: 'GET',
-      path: `/containers/${encodeURIComponent(containerId)}/stats`,
-      query: { stream: false, 'one-shot': true },
-    });
+    const { cpu_stats: cpu, memory_stats: memory } = await this.#api.get<StatsAnswer>(
+      `/containers/${encodeURIComponent(containerId)}/stats`,
+      { stream: false, 'one-shot': true },
+    );
     // Cached files that can be dropped don't count, as in `docker stats`.
     const { inactive_file: second, total_inactive_file: first } = memory?.stats ?? {};
     const cached = second ?? first ?? 0;
@@ -30,10 +30,10 @@ export class DockerStats implements EngineStats {
   }
 
   async address(containerId: string): Promise<string | undefined> {
-    const { HostConfig, NetworkSettings } = await this.#api.json<{
+    const { HostConfig, NetworkSettings } = await this.#api.get<{
       HostConfig?: { NetworkMode?: string };
       NetworkSettings?: { Networks?: Record<string, { IPAddress?: string }> | null };
-    }>({ method: 'GET', path: `/containers/${encodeURIComponent(containerId)}/json` });
+    }>(`/containers/${encodeURIComponent(containerId)}/json`);
     if (HostConfig?.NetworkMode === 'host') return '127.0.0.1';
     const networks = Object.values(NetworkSettings?.Networks ?? {});
     return networks.map(({ IPAddress }) => IPAddress).find((address) => address);

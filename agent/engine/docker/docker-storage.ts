@@ -1,7 +1,8 @@
 /** Lists and removes what takes room on a Docker Engine's disk. Nothing is forced, so the engine refuses what is in use. */
+
+import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import type { EngineStorage, StoredContainer, StoredImage } from '../engine.ts';
-import type { DockerApi } from './docker-api.ts';
 
 interface ListedImage {
   Id: string;
@@ -20,18 +21,14 @@ interface ListedContainer {
 }
 
 export class DockerStorage implements EngineStorage {
-  readonly #api: DockerApi;
+  readonly #api: EngineClient;
 
-  constructor(api: DockerApi) {
+  constructor(api: EngineClient) {
     this.#api = api;
   }
 
   async images(): Promise<StoredImage[]> {
-    const listed = await this.#api.json<ListedImage[]>({
-      method: 'GET',
-      path: '/images/json',
-      query: { all: true },
-    });
+    const listed = await this.#api.get<ListedImage[]>('/images/json', { all: true });
     // Older engines list placeholders.
     const real = (names?: string[] | null) => (names ?? []).filter((name) => !name.startsWith('<none>'));
     return listed.map((image) => ({
@@ -44,11 +41,7 @@ export class DockerStorage implements EngineStorage {
   }
 
   async containers(): Promise<StoredContainer[]> {
-    const listed = await this.#api.json<ListedContainer[]>({
-      method: 'GET',
-      path: '/containers/json',
-      query: { all: true },
-    });
+    const listed = await this.#api.get<ListedContainer[]>('/containers/json', { all: true });
     return listed.map((container) => ({
       id: container.Id,
       name: container.Names?.[0]?.slice(1) ?? container.Id,
@@ -59,15 +52,14 @@ export class DockerStorage implements EngineStorage {
   }
 
   async stoppedAtMs(containerId: string): Promise<number> {
-    const { Created, State } = await this.#api.json<{ Created: string; State: { FinishedAt: string } }>({
-      method: 'GET',
-      path: `/containers/${containerId}/json`,
-    });
+    const { Created, State } = await this.#api.get<{ Created: string; State: { FinishedAt: string } }>(
+      `/containers/${containerId}/json`,
+    );
     return Math.max(Date.parse(Created), Date.parse(State.FinishedAt));
   }
 
   async removeContainer(containerId: string, withVolumes: boolean): Promise<void> {
-    await this.#api.json({ method: 'DELETE', path: `/containers/${containerId}`, query: { v: withVolumes } });
+    await this.#api.delete(`/containers/${containerId}`, { v: withVolumes });
   }
 
   async removeImage({ id, tags, digests }: StoredImage): Promise<void> {
@@ -76,10 +68,9 @@ export class DockerStorage implements EngineStorage {
       const path = `/images/${encodeURIComponent(name)}`;
       try {
         // A pull may have moved the tag to a newer image.
-        if ((await this.#api.json<{ Id: string }>({ method: 'GET', path: `${path}/json` })).Id !== id)
-          continue;
+        if ((await this.#api.get<{ Id: string }>(`${path}/json`)).Id !== id) continue;
         // Its parent may be needed.
-        await this.#api.json({ method: 'DELETE', path, query: { noprune: true } });
+        await this.#api.delete(path, { noprune: true });
       } catch (error) {
         if (!isShoalError(error, 'not-found')) throw error;
       }

@@ -2,7 +2,9 @@
  * Runs commands in simulated containers: `echo WORDS` prints them, `cat` prints its input until that ends,
  * `exit N` exits with N, all others are not found (127). It never writes to a disk.
  */
+
 import { Duplex } from 'node:stream';
+import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import type { ExecCommand } from '../../../proto/objects/exec-command.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { EngineExecs } from '../engine.ts';
@@ -99,10 +101,7 @@ class Command extends Duplex {
 
   #print(data: string | Buffer): void {
     const bytes = Buffer.from(data);
-    const head = Buffer.alloc(8);
-    head.writeUInt8(1, 0);
-    head.writeUInt32BE(bytes.length, 4);
-    this.push(this.#request.tty ? bytes : Buffer.concat([head, bytes]));
+    this.push(this.#request.tty ? bytes : frame(streamNumbers.stdout, bytes));
   }
 
   #finish(exitCode: number): void {

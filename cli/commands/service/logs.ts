@@ -1,5 +1,7 @@
 /** shoal service logs: the output of a service's or a task's containers on all nodes. */
+
 import type { Command } from 'commander';
+import { frames } from '../../../proto/engine/stream-frames.ts';
 import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
@@ -129,24 +131,6 @@ async function findLogs(name: string, context: Context): Promise<LogSource> {
 function checkTail(tail: string | undefined): void {
   if (tail === undefined || tail === 'all' || /^\d+$/.test(tail)) return;
   throw new UsageError(`--tail "${tail}" is neither a number of lines nor all`);
-}
-
-interface Frame {
-  readonly stream: number;
-  readonly data: Buffer;
-}
-
-/** Frames of Docker's multiplexed stream: a byte for the stream, three empty, four of length, then the data. */
-async function* frames(chunks: AsyncIterable<Buffer>): AsyncGenerator<Frame> {
-  let rest: Buffer = Buffer.alloc(0);
-  for await (const chunk of chunks) {
-    rest = rest.length > 0 ? Buffer.concat([rest, chunk]) : chunk;
-    while (rest.length >= 8 && rest.length >= 8 + rest.readUInt32BE(4)) {
-      const end = 8 + rest.readUInt32BE(4);
-      yield { stream: rest[0]!, data: rest.subarray(8, end) };
-      rest = rest.subarray(end);
-    }
-  }
 }
 
 interface Known {

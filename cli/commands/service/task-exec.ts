@@ -1,10 +1,11 @@
 /** shoal task exec: runs a command in a running task on any node, as docker exec does in a container. */
+import { finished } from 'node:stream/promises';
 import type { Command } from 'commander';
+import { demultiplex } from '../../../proto/engine/stream-frames.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import { type Context, collect } from '../../client/command-context.ts';
 import { DetachFilter, parseDetachKeys } from '../../client/detach-keys.ts';
-import { StreamDemultiplexer } from '../../client/stream-demultiplexer.ts';
 import { envEntry, readEnvFile } from '../../flags/environment.ts';
 import { print } from '../../output/output.ts';
 import { UsageError } from '../../usage-error.ts';
@@ -87,12 +88,6 @@ export function requestOf(words: readonly string[], flags: ExecFlags): Record<st
 /** Connects this process' streams to the command until that ends or the user detaches. */
 async function attach(client: ApiClient, id: string, flags: ExecFlags, keys: Buffer): Promise<void> {
   const connection = await client.upgrade(`/exec/${id}/start`, { Detach: false, Tty: flags.tty === true });
-  const output = flags.tty ? undefined : new StreamDemultiplexer(process.stdout, process.stderr);
-  const over = new Promise<void>((resolve, reject) => {
-    connection.once('end', () => (output ? output.once('finish', resolve) : resolve()));
-    connection.once('close', () => !connection.readableEnded && resolve());
-    connection.once('error', reject);
-  });
   let isDetached = false;
   const detach = (): void => {
     isDetached = true;
@@ -103,8 +98,13 @@ async function attach(client: ApiClient, id: string, flags: ExecFlags, keys: Buf
   const stdin = process.stdin;
   try {
     if (flags.interactive) (input ? stdin.pipe(input) : stdin).pipe(connection);
-    connection.pipe(output ?? process.stdout);
-    await over;
+    if (flags.tty) connection.pipe(process.stdout);
+    await (flags.tty
+      ? finished(connection, { writable: false })
+      : demultiplex(connection, process.stdout, process.stderr));
+  } catch (error) {
+    // The connection closes before its end when the user detaches.
+    if ((error as NodeJS.ErrnoException).code !== 'ERR_STREAM_PREMATURE_CLOSE') throw error;
   } finally {
     restore();
     stdin.unpipe();

@@ -6,11 +6,11 @@
  */
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { EngineClient, EngineResponse } from '../../../proto/engine/engine-client.ts';
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { macAddressOf } from '../../../proto/syntax/ip-address.ts';
 import type { ApiHost, ContainerNetwork } from '../api-host.ts';
-import type { EngineClient, EngineResponse } from './engine-client.ts';
 import type { EngineNetwork } from './engine-networks.ts';
 import { proxyRequest, refuseRequest } from './engine-proxy.ts';
 

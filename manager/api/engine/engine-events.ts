@@ -3,8 +3,8 @@
  * events and future events are separate requests, so that past ones can be sorted together with the cluster's.
  */
 import type { IncomingMessage } from 'node:http';
+import { type EngineClient, engineUnavailable } from '../../../proto/engine/engine-client.ts';
 import { type Filters, valuesOf } from '../http/filters.ts';
-import { type EngineClient, engineError } from './engine-client.ts';
 
 /** Event types that only the cluster has. */
 const clusterTypes: readonly string[] = ['config', 'node', 'secret', 'service'];
@@ -41,15 +41,14 @@ export async function engineEvents(
   { filters, since, until }: EngineEventQuery,
   signal: AbortSignal,
 ): Promise<AsyncIterable<string>> {
-  const query = new URLSearchParams({
-    ...(since === undefined ? {} : { since }),
-    ...(until === undefined ? {} : { until }),
-    ...(filters === '' ? {} : { filters }),
-  });
-  const path = await engine.versionedPath(requestedMinor, `/events?${query.toString()}`);
-  const response = await engine.stream({ method: 'GET', path, signal });
-  if (response.statusCode === 200) return wholeLines(response, signal);
-  throw engineError(await engine.read(response));
+  const path = await engine.versionedPath(requestedMinor, '/events');
+  const query = { since, until, filters: filters || undefined };
+  const response = await engine
+    .stream({ method: 'GET', path, query, signal }, 'internal')
+    .catch((error: unknown) => {
+      throw engineUnavailable(error);
+    });
+  return wholeLines(response, signal);
 }
 
 async function* wholeLines(response: IncomingMessage, signal: AbortSignal): AsyncGenerator<string> {

@@ -4,12 +4,12 @@
  * the cluster's id in the label networkIdLabel. Clients see the two as one network, so this file tells them apart.
  */
 import type { Request, Response } from 'express';
+import { type EngineClient, type EngineResponse, engineError } from '../../../proto/engine/engine-client.ts';
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import type { Membership } from '../api-host.ts';
 import { localNetwork, predefinedNetworks } from '../http/object-responses.ts';
 import { requestedVersion, textBody } from '../http/request.ts';
-import { type EngineClient, type EngineResponse, engineError } from './engine-client.ts';
 
 /** A network in the engine's response, with the fields that are used here. */
 export interface EngineNetwork {
@@ -38,12 +38,8 @@ export async function forwardRequest(
   method: 'GET' | 'POST' | 'DELETE',
   path: string,
 ): Promise<EngineResponse> {
-  const body = method === 'POST' ? textBody(request) : '';
-  return engine.request({
-    method,
-    path: await engine.versionedPath(requestedVersion(request), path),
-    ...(body === '' ? {} : { body }),
-  });
+  const body = (method === 'POST' && textBody(request)) || undefined;
+  return engine.request({ method, path: await engine.versionedPath(requestedVersion(request), path), body });
 }
 
 /** Sends the engine's response to the client. */

@@ -8,9 +8,9 @@
 import http, { type IncomingMessage, type ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream';
 import { errorResponse } from '../../../proto/api/http-errors.ts';
-import { messageOf } from '../../../proto/runtime/errors.ts';
+import { messageOf, isShoalError } from '../../../proto/runtime/errors.ts';
+import { type EngineClient, engineUnavailable } from '../../../proto/engine/engine-client.ts';
 import type { Log } from '../../../proto/runtime/runtime.ts';
-import type { EngineClient } from './engine-client.ts';
 
 const connectionHeaders: ReadonlySet<string> = new Set([
   'connection',
@@ -58,7 +58,7 @@ export async function proxyRequest(
         { path: request.url, error: messageOf(error) },
         'the engine closed the connection before its response',
       );
-    refuseRequest(request, response, engine.unavailable(error));
+    refuseRequest(request, response, engineUnavailable(error));
   });
   // The engine may respond before the body arrives.
   forwarded.flushHeaders();

@@ -2,10 +2,12 @@
  * Commands in tasks on any node. POST /tasks/{id}/exec creates an exec session; Docker's own /exec/{id}/start, resize
  * and json then work with it as with an engine's.
  */
+
 import type { IncomingMessage } from 'node:http';
 import { unescape as decodeParameter } from 'node:querystring';
 import type { Duplex } from 'node:stream';
 import { type Request, type RequestHandler, type Response, Router } from 'express';
+import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import type { ExecCommand } from '../../../proto/objects/exec-command.ts';
 import { asId, type TaskId } from '../../../proto/objects/ids.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
@@ -20,7 +22,6 @@ import { lookupTask } from '../http/lookup.ts';
 import { jsonBody, managedCluster, pathOf, query } from '../http/request.ts';
 
 const maximumStartBytes = 64 * 1024;
-const systemStream = 3;
 
 /** The exec sessions of this node's API; undefined when it is no manager. */
 export function taskCommands(host: ApiHost): TaskExec | undefined {
@@ -275,17 +276,10 @@ function outputTo(to: Duplex | Response, tty: boolean): ExecOutput & { open(): v
     open,
     write,
     end: (error) => {
-      const last = error && !tty ? write(systemFrame(error)) : Promise.resolve();
+      // An error is a frame of its own, which Docker's clients understand. Raw (TTY) output has no frames.
+      const last =
+        error && !tty ? write(frame(streamNumbers.system, Buffer.from(error.message))) : Promise.resolve();
       void last.then(() => opened).then(() => to.end());
     },
   };
-}
-
-/** An error as a frame of its own, which Docker's clients understand. Raw (TTY) output has no frames. */
-function systemFrame(error: Error): Buffer {
-  const text = Buffer.from(error.message);
-  const head = Buffer.alloc(8);
-  head.writeUInt8(systemStream, 0);
-  head.writeUInt32BE(text.length, 4);
-  return Buffer.concat([head, text]);
 }

@@ -11,7 +11,8 @@ import type { AuditRecord, Caller } from '../../../proto/objects/access.ts';
 import { type Id, newId } from '../../../proto/objects/ids.ts';
 import { type Labels, stackLabel } from '../../../proto/objects/objects.ts';
 import { lockedMessage } from '../../../proto/pki/credentials.ts';
-import { assertNever, ShoalError } from '../../../proto/runtime/errors.ts';
+import { assertNever, ShoalError, type ErrorCode, isShoalError } from '../../../proto/runtime/errors.ts';
+import { maximumMinor } from '../../../proto/runtime/version.ts';
 import { hasStack, outsideOfStacks } from '../../model/access/ownership.ts';
 import type { Change } from '../../model/change.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
@@ -159,10 +160,6 @@ export function apiVersion(request: Request): number {
 export function requestedVersion(request: Request): number | undefined {
   return (request as Request & { apiMinor?: number }).apiMinor;
 }
-
-/** Minor versions of API 1.x that are served. */
-export const minimumMinor = 24;
-export const maximumMinor = 52;
 
 // ---------------------------------------------------------------- body
 

@@ -3,10 +3,10 @@
  * engine. Past events of the cluster come from the store, which keeps the most recent ones (see EventLog).
  */
 import { type Request, type Response, Router } from 'express';
+import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ClusterEvent } from '../../model/store-event.ts';
 import type { ApiHost, ApiStore } from '../api-host.ts';
-import type { EngineClient } from '../engine/engine-client.ts';
 import {
   type EngineEventQuery,
   engineEvents,

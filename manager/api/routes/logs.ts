@@ -1,5 +1,7 @@
 /** /services/{id}/logs and /tasks/{id}/logs: log lines from all nodes that run the tasks, as one stream. */
+
 import { type Request, type Response, Router } from 'express';
+import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { LogEntry } from '../../logs/log-cursor.ts';
 import type { LogQuery } from '../../logs/reader.ts';
@@ -7,7 +9,6 @@ import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
 import { apiVersion, looseFlag, managedCluster, pathOf, query } from '../http/request.ts';
 
-const streamNumbers = { stdout: 1, stderr: 2, system: 3 } as const;
 /** From this version on the content type says whether stdout and stderr are separate frames. */
 const typedStreamMinor = 42;
 
@@ -119,14 +120,6 @@ function lineBytes(
 /** Encoded as in a URL's query, which is how clients parse details. */
 function queryEscaped(text: string): string {
   return encodeURIComponent(text).replaceAll('%20', '+');
-}
-
-/** Docker's frame: the stream's number, three zeros, the length in 4 bytes, the data. */
-function frame(stream: number, data: Uint8Array): Buffer {
-  const head = Buffer.alloc(8);
-  head.writeUInt8(stream, 0);
-  head.writeUInt32BE(data.length, 4);
-  return Buffer.concat([head, data]);
 }
 
 /** Writes with backpressure. */

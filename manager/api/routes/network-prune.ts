@@ -1,9 +1,9 @@
 /** POST /networks/prune: removes the unused networks of the cluster and of this node's engine. */
 import type { Request } from 'express';
+import { type EngineClient, engineError } from '../../../proto/engine/engine-client.ts';
 import { type Network, networkIdLabel } from '../../../proto/objects/objects.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
-import { type EngineClient, engineError } from '../engine/engine-client.ts';
 import { forwardRequest } from '../engine/engine-networks.ts';
 import {
   checkFilters,

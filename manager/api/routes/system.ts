@@ -1,14 +1,15 @@
 /** /_ping, /version and /info, which clients request first. */
+
 import type { IncomingHttpHeaders } from 'node:http';
 import os from 'node:os';
 import { type Response, Router } from 'express';
+import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { lockedMessage } from '../../../proto/pki/credentials.ts';
 import { assertNever } from '../../../proto/runtime/errors.ts';
 import type { Timer } from '../../../proto/runtime/runtime.ts';
+import { minimumMinor } from '../../../proto/runtime/version.ts';
 import type { ApiHost, EngineFacts, ManagedCluster, Membership } from '../api-host.ts';
-import type { EngineClient } from '../engine/engine-client.ts';
 import { clusterResponse } from '../http/object-responses.ts';
-import { minimumMinor } from '../http/request.ts';
 
 const engineTimeoutMs = 10_000;
 

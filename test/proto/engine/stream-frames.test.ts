@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
-import { Writable } from 'node:stream';
+import { PassThrough, Writable } from 'node:stream';
 import fc from 'fast-check';
-import { StreamDemultiplexer } from '../../../cli/client/stream-demultiplexer.ts';
+import { demultiplex } from '../../../proto/engine/stream-frames.ts';
 
 /** Stores its input, and accepts no more until it is released. */
 class Slow extends Writable {
@@ -49,9 +49,9 @@ describe("Docker's frames", () => {
     await fc.assert(
       fc.asyncProperty(frames, cuts, async (all, lengths) => {
         const [stdout, stderr] = [new Slow(), new Slow()];
-        const splitter = new StreamDemultiplexer(stdout, stderr);
+        const splitter = new PassThrough({ objectMode: true });
         let isFinished = false;
-        splitter.once('finish', () => {
+        void demultiplex(splitter, stdout, stderr).then(() => {
           isFinished = true;
         });
         const bytes = Buffer.concat(all.map(([stream, text]) => frame(stream, text)));
@@ -75,10 +75,12 @@ describe("Docker's frames", () => {
 
   it('are delayed by a slow reader', async () => {
     const [stdout, stderr] = [new Slow(), new Slow()];
-    const splitter = new StreamDemultiplexer(stdout, stderr);
-    assert.equal(splitter.write(frame(1, 'one')), false);
+    const splitter = new PassThrough();
+    void demultiplex(splitter, stdout, stderr);
+    splitter.write(frame(1, 'one'));
     splitter.write(frame(1, 'two'));
     await turn();
+    assert.equal(stdout.writableLength, 'one'.length);
     assert.equal(stdout.text, 'one');
     assert.ok(stdout.go());
     await turn();
@@ -87,9 +89,11 @@ describe("Docker's frames", () => {
 
   it('continue when a reader is gone', async () => {
     const [stdout, stderr] = [new Slow(), new Slow()];
-    const splitter = new StreamDemultiplexer(stdout, stderr);
+    const splitter = new PassThrough();
+    void demultiplex(splitter, stdout, stderr);
     splitter.write(frame(1, 'one'));
     splitter.write(frame(2, 'two'));
+    await turn();
     stdout.destroy();
     await turn();
     await turn();
