@@ -10,6 +10,7 @@ import { dataPlaneOf } from '../proto/networks/data-plane.ts';
 import { gossipPort } from '../proto/options/ports.ts';
 import { messageOf } from '../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../proto/runtime/runtime.ts';
+import { peerAddress } from '../proto/syntax/host-port.ts';
 import type { StoreEvent } from './model/store-event.ts';
 import type { Store } from './store/store.ts';
 
@@ -102,7 +103,7 @@ export class GossipRelay {
 
   #accept(socket: Socket): void {
     this.#track(socket);
-    const source = (socket.remoteAddress ?? '').replace(/^::ffff:/, '');
+    const source = peerAddress(socket.remoteAddress ?? '');
     const workers = this.#workers(source);
     this.#nextWorker += 1;
     const ordered = workers.map((_, at) => workers[(this.#nextWorker + at) % workers.length]!);

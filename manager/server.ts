@@ -3,10 +3,12 @@
  * disk. In: the node's identity, addresses, directory, and how to start. Out: a running manager with the interface
  * for the API. port/services.ts lists the services.
  */
+
 import type { ClusterId } from '../proto/objects/ids.ts';
 import { Admission } from '../proto/rpc/connection-admission.ts';
 import { createRpcServer, type NodeIdentity, type RpcServer } from '../proto/rpc/grpc.ts';
 import type { Log } from '../proto/runtime/runtime.ts';
+import { splitHostPort } from '../proto/syntax/host-port.ts';
 import type { ManagedCluster } from './api/api-host.ts';
 import { mayReEnrol } from './caller-authorization.ts';
 import { tcpProbe } from './dispatcher/liveness/host-probe.ts';
@@ -176,13 +178,5 @@ export class ManagerServer {
 function createGossipRelay(options: ManagerServerOptions, manager: Manager): GossipRelay | undefined {
   const { gossipAddress, clock, log } = options;
   if (!gossipAddress) return undefined;
-  const at = gossipAddress.lastIndexOf(':');
-  const host = gossipAddress.slice(0, at).replace(/^\[|\]$/g, '');
-  return new GossipRelay({
-    store: manager.store,
-    host,
-    port: Number(gossipAddress.slice(at + 1)),
-    clock,
-    log,
-  });
+  return new GossipRelay({ store: manager.store, ...splitHostPort(gossipAddress), clock, log });
 }

@@ -255,6 +255,7 @@ describe('tidy', () => {
     const owners: Record<string, RegExp> = {
       dockerode: /^test\//,
       '@peculiar/x509': /^proto\/pki\/x509\.ts$/,
+      'ipaddr.js': /^proto\/syntax\/ip-address\.ts$/,
       express: /^manager\/api\//,
       pino: /^cli\/daemon\/log\.ts$/,
       'prom-client': /^(manager\/(service-)?metrics|cli\/daemon\/http\/monitoring-server)\.ts$/,

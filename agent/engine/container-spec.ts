@@ -3,11 +3,13 @@
  * node, the engine's networks that it is attached to, its files of secrets and configs. Out: the request. It
  * sets what Docker's swarm mode sets, so that `docker inspect` of a task's container shows the same.
  */
+
 import type { HealthConfig__Output } from '../../proto/generated/docker/swarmkit/v1/HealthConfig.ts';
 import type { Mount__Output } from '../../proto/generated/docker/swarmkit/v1/Mount.ts';
 import type { Privileges__Output } from '../../proto/generated/docker/swarmkit/v1/Privileges.ts';
 import { parseTmpfsOptions } from '../../proto/options/tmpfs-options.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
+import { hostOf } from '../../proto/syntax/ip-address.ts';
 import { expand, type TemplateValues } from '../../proto/syntax/template.ts';
 import { nanosecondsOf, type WireTask } from '../message-conversion.ts';
 import type { ContainerRequest } from './engine.ts';
@@ -289,7 +291,7 @@ function endpoints(attachment: Attachment): Record<string, unknown> {
   if (attachment.kind === 'mode') return {};
   return Object.fromEntries(
     attachment.networks.map(({ name, addresses, aliases, driverOptions }) => {
-      const bare = addresses.map((address) => address.replace(/\/\d+$/, ''));
+      const bare = addresses.map(hostOf);
       const v4 = bare.find((address) => !address.includes(':'));
       const v6 = bare.find((address) => address.includes(':'));
       const ipam = {

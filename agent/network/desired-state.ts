@@ -5,10 +5,12 @@
  * and read back when no manager can be reached. An update's items replace those with the same id; a complete
  * one replaces everything.
  */
+
 import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import type { OverlayEndpoint } from '../../proto/generated/shoal/v1/OverlayEndpoint.ts';
 import type { OverlayNetwork } from '../../proto/generated/shoal/v1/OverlayNetwork.ts';
 import type { OverlayService } from '../../proto/generated/shoal/v1/OverlayService.ts';
+import { hostOf, isIpv6 } from '../../proto/syntax/ip-address.ts';
 
 export interface Peer {
   readonly nodeId: string;
@@ -224,13 +226,9 @@ function endpointOf(wire: OverlayEndpoint): Endpoint {
   };
 }
 
-export function isIpv6(address: string): boolean {
-  return address.includes(':');
-}
-
 /** The address of the node's DNS server on a network: the node's own IPv4 address there. */
 export function nameserversOf(network: Pick<DesiredNetwork, 'gateways'>): string[] {
-  return network.gateways.filter((one) => !isIpv6(one)).map((one) => one.replace(/\/\d+$/, ''));
+  return network.gateways.filter((one) => !isIpv6(one)).map(hostOf);
 }
 
 /** A network's bridge on this host. An interface's name has at most 15 characters. */

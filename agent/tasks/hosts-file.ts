@@ -3,6 +3,7 @@
  * host name with its ingress address too, often first. Programs that advertise the address of their host name would then
  * name one that other services can't reach. Docker Swarm leaves the ingress address out, and so does this file.
  */
+import { hostOf } from '../../proto/syntax/ip-address.ts';
 import { type Attachment, containerOf } from '../engine/container-spec.ts';
 import type { WireTask } from '../message-conversion.ts';
 import type { PlannedFile } from './secret-files.ts';
@@ -22,7 +23,7 @@ export function hostsFile(task: WireTask, attachment: Attachment, hostname: stri
   const { hosts = [], read_only, mounts = [], configs = [], secrets = [] } = containerOf(task);
   const networks = task.networks ?? [];
   const others = networks.filter(({ network }) => network?.spec?.ingress !== true);
-  const addresses = others.flatMap((one) => one.addresses ?? []).map((one) => one.replace(/\/\d+$/, ''));
+  const addresses = others.flatMap((one) => one.addresses ?? []).map(hostOf);
   // Networks have name servers where they reach other hosts.
   const isOnOverlays =
     attachment.kind === 'networks' && attachment.networks.every((one) => one.nameservers.length > 0);

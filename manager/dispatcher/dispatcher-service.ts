@@ -2,6 +2,7 @@
  * gRPC bindings of the dispatcher on the cluster's port. They check the caller's role and take the node's id from its
  * certificate only. On a follower they return the leader's address. They have no state.
  */
+
 import * as grpc from '@grpc/grpc-js';
 import type { SessionHeartbeat } from '../../proto/generated/shoal/v1/SessionHeartbeat.ts';
 import type { SessionHeartbeatResponse } from '../../proto/generated/shoal/v1/SessionHeartbeatResponse.ts';
@@ -17,6 +18,7 @@ import {
 } from '../../proto/rpc/grpc-status.ts';
 import { closeWith, duplexHandler, sinkOf } from '../../proto/rpc/grpc-stream.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
+import { splitHostPort } from '../../proto/syntax/host-port.ts';
 import type { Agent } from './connection.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import type { KeepaliveWatch } from './liveness/keepalive-monitor.ts';
@@ -183,9 +185,7 @@ type Call = Parameters<typeof requireRole>[0] & { getPeer(): string };
 
 function callingAgent(call: Call, requireCaller: RequireCaller): Agent {
   const { nodeId, role } = requireCaller(call, 'worker', 'manager');
-  const peer = call.getPeer();
-  const host = peer.slice(0, peer.lastIndexOf(':')).replace(/^\[|\]$/g, '');
-  return { nodeId: asId<NodeId>(nodeId), role, address: host };
+  return { nodeId: asId<NodeId>(nodeId), role, address: splitHostPort(call.getPeer()).host };
 }
 
 /**

@@ -1,10 +1,12 @@
 /** Admits agents that open a session. In: their requests. Out: their nodes' descriptions in the store, or refusals. */
+
 import type { SessionRequest__Output as WireSessionRequest } from '../../proto/generated/docker/swarmkit/v1/SessionRequest.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { duplicateNode } from '../../proto/rpc/duplicate-node.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock, Log } from '../../proto/runtime/runtime.ts';
+import { peerAddress } from '../../proto/syntax/host-port.ts';
 import type { Agent, Connection } from './connection.ts';
 import { readyFields } from './registration.ts';
 import type { StatusBatch } from './status-batch.ts';
@@ -30,11 +32,11 @@ export class Registrar {
     if (open === undefined || open.hasLeft) return;
     const verdict = open.claims.claim(agent.address);
     if (verdict === 'replace') return;
-    const holder = plainAddress(open.claims.address);
+    const holder = peerAddress(open.claims.address);
     if (verdict === 'wait') {
       throw new ShoalError('unavailable', `node ${node.ID} still has a session from ${holder}: try again`);
     }
-    this.#recordDuplicate(node, plainAddress(agent.address));
+    this.#recordDuplicate(node, peerAddress(agent.address));
     throw duplicateNode(node.ID, holder, agent.role);
   }
 
@@ -69,8 +71,4 @@ export class Registrar {
       );
     });
   }
-}
-
-function plainAddress(address: string): string {
-  return address.replace(/^::ffff:/, '');
 }

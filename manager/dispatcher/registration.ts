@@ -1,9 +1,11 @@
 /** What is stored about a node whose agent opens a session, and what the agent is sent. Pure. */
+
 import type { SessionMessage__Output as WireSession } from '../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
 import type { SessionRequest__Output as WireSessionRequest } from '../../proto/generated/docker/swarmkit/v1/SessionRequest.ts';
 import { hasDataPlane } from '../../proto/networks/data-plane.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
+import { peerAddress } from '../../proto/syntax/host-port.ts';
 import type { View } from '../model/view.ts';
 import { dockerDescription, wireManagers, wireNetworkKeys, wireNode } from './message-conversion.ts';
 
@@ -44,7 +46,7 @@ export function sessionMessage(view: View, node: ClusterNode, sessionId: string)
 
 /** A manager's own agent connects over loopback; its node's address is then that of its cluster port. */
 function addressOf(node: ClusterNode, source: string): string {
-  const address = source.replace(/^::ffff:/, '');
+  const address = peerAddress(source);
   const isLoopback = address === '::1' || address.startsWith('127.');
   const ownPort = node.ManagerStatus?.Addr;
   return isLoopback && ownPort ? ownPort.slice(0, ownPort.lastIndexOf(':')) : address;

@@ -2,12 +2,14 @@
  * Reads the clock of another manager over the network. When the clocks differ so much that certificates are invalid
  * for one side, no request is possible; the difference is then estimated from the dates of the presented certificate.
  */
+
 import { connect } from 'node:tls';
 import type { NodeIdentity, RpcChannel } from '../../proto/rpc/grpc.ts';
 import { agentKeepalive } from '../../proto/rpc/keepalive.ts';
 import { managerChannel } from '../../proto/rpc/manager-channel.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
+import { splitHostPort } from '../../proto/syntax/host-port.ts';
 import { backdateMs } from '../ca/root.ts';
 import type { ClockReading } from './clock-differences.ts';
 import type { ClockReader } from './clock-monitor.ts';
@@ -71,11 +73,9 @@ async function readClock(channel: RpcChannel, clock: Clock): Promise<ClockReadin
  * shows its clock.
  */
 function estimateClock(address: string, ca: string, clock: Clock): Promise<ClockReading | undefined> {
-  const end = address.lastIndexOf(':');
   return new Promise((resolve) => {
     const socket = connect({
-      host: address.slice(0, end).replace(/^\[|\]$/g, ''),
-      port: Number(address.slice(end + 1)),
+      ...splitHostPort(address),
       servername: 'swarm-manager',
       ALPNProtocols: ['h2'],
       minVersion: 'TLSv1.3',

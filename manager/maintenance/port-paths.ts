@@ -5,6 +5,7 @@ import type { PortPath } from '../../proto/objects/host-checks.ts';
 import { dataPathLabel } from '../../proto/objects/node-labels.ts';
 import { type ClusterNode, encryptedOption } from '../../proto/objects/objects.ts';
 import { gossipPort, wireguardPorts } from '../../proto/options/ports.ts';
+import { splitHostPort } from '../../proto/syntax/host-port.ts';
 import type { View } from '../model/view.ts';
 
 /** Each node sends to and receives from this many others, so that the work grows linearly with the cluster. */
@@ -33,9 +34,8 @@ export function portPaths(view: View, testers: readonly ClusterNode[]): PortPath
 }
 
 function clusterPath(from: ClusterNode, to: ClusterNode): PortPath {
-  const { Addr } = to.ManagerStatus!;
-  const at = Addr.lastIndexOf(':');
-  return tcpPath(from, to, Addr.slice(0, at).replace(/^\[|\]$/g, ''), Number(Addr.slice(at + 1)), 'cluster');
+  const { host, port } = splitHostPort(to.ManagerStatus!.Addr);
+  return tcpPath(from, to, host, port, 'cluster');
 }
 
 function tcpPath(

@@ -5,8 +5,10 @@
  * The rules are SwarmKit's: keys and values are compared case-insensitively, names of labels exactly; a label that
  * a node lacks counts as an empty value; an unknown key matches no node.
  */
+
 import type { ClusterNode, Labels } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
+import { contains, parseSubnet, parseUnmapped, type Subnet } from '../syntax/ip-address.ts';
 
 export interface Constraint {
   readonly key: string;
@@ -73,7 +75,8 @@ function matches(constraint: Constraint, node: ClusterNode): boolean {
   const wantsEqual = constraint.operator === '==';
   if (isAddress(constraint.key)) {
     const range = parseRange(constraint.value);
-    return range !== undefined && contains(range, node.Status.Addr) === wantsEqual;
+    const address = parseUnmapped(node.Status.Addr);
+    return range !== undefined && (address !== undefined && contains(range, address)) === wantsEqual;
   }
   const actual = nodeValue(constraint.key, node);
   return actual !== undefined && (fold(actual) === fold(constraint.value)) === wantsEqual;
@@ -114,66 +117,11 @@ function fold(text: string): string {
   return text.toLowerCase();
 }
 
-// ---------------------------------------------------------------- addresses
-
-interface Address {
-  readonly bits: 32 | 128;
-  readonly value: bigint;
-}
-
-interface Range extends Address {
-  readonly prefixBits: number;
-}
-
-function parseRange(text: string): Range | undefined {
-  const [host, prefix, ...rest] = text.split('/');
-  const address = parseAddress(host ?? '');
-  if (!address || rest.length > 0) return undefined;
-  if (prefix === undefined) return { ...address, prefixBits: address.bits };
-  if (!/^\d{1,3}$/.test(prefix) || Number(prefix) > address.bits) return undefined;
-  return { ...address, prefixBits: Number(prefix) };
-}
-
-function contains(range: Range, text: string): boolean {
-  const address = parseAddress(text);
-  if (!address || address.bits !== range.bits) return false;
-  const shift = BigInt(range.bits - range.prefixBits);
-  return address.value >> shift === range.value >> shift;
-}
-
-/** An IPv4 or IPv6 address; one that maps an IPv4 address into IPv6 is that IPv4 address. */
-function parseAddress(text: string): Address | undefined {
-  if (!text.includes(':')) {
-    const value = parseDotted(text);
-    return value === undefined ? undefined : { bits: 32, value };
-  }
-  const groups = parseGroups(text);
-  if (!groups) return undefined;
-  const value = groups.reduce((sum, group) => (sum << 16n) | BigInt(group), 0n);
-  const isMapped = value >> 32n === 0xffffn;
-  return isMapped ? { bits: 32, value: value & 0xffffffffn } : { bits: 128, value };
-}
-
-function parseDotted(text: string): bigint | undefined {
-  const parts = text.split('.');
-  if (parts.length !== 4) return undefined;
-  if (!parts.every((part) => /^(0|[1-9]\d{0,2})$/.test(part) && Number(part) <= 255)) return undefined;
-  return parts.reduce((sum, part) => (sum << 8n) | BigInt(part), 0n);
-}
-
-/** The eight 16-bit groups of an IPv6 address. */
-function parseGroups(text: string): number[] | undefined {
-  const halves = text.split('::');
-  if (halves.length > 2) return undefined;
-  const lists = halves.map((half) => (half === '' ? [] : half.split(':')));
-  const last = lists.at(-1)!;
-  const dotted = last.at(-1)?.includes('.') ? parseDotted(last.pop()!) : undefined;
-  if (dotted !== undefined) last.push((dotted >> 16n).toString(16), (dotted & 0xffffn).toString(16));
-  const [head, tail] = [lists[0]!, halves.length === 2 ? lists[1]! : []];
-  const missing = 8 - head.length - tail.length;
-  if (halves.length === 2 ? missing < 1 : missing !== 0) return undefined;
-  const all = [...head, ...new Array<string>(missing).fill('0'), ...tail];
-  return all.every((group) => /^[0-9a-f]{1,4}$/i.test(group))
-    ? all.map((group) => Number.parseInt(group, 16))
-    : undefined;
+/** A subnet, or a single address as a subnet. */
+function parseRange(text: string): Subnet | undefined {
+  if (text.includes('/')) return parseSubnet(text, parseUnmapped);
+  const address = parseUnmapped(text);
+  return (
+    address && { family: address.family, base: address.value, prefixBits: address.family === 4 ? 32 : 128 }
+  );
 }

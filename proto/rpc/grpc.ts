@@ -5,6 +5,7 @@
  * can be replaced while it listens. It does not decide who may call what (requireRole only checks what a
  * verified certificate states), never reads keys from disk and never logs.
  */
+
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync } from 'node:fs';
 import type { Http2SecureServer, ServerHttp2Session } from 'node:http2';
@@ -22,6 +23,7 @@ import type { ProtoGrpcType as SwarmkitPackage } from '../generated/swarmkit.ts'
 import type { ProtoGrpcType as UsagePackage } from '../generated/usage.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import type { Clock } from '../runtime/runtime.ts';
+import { splitHostPort } from '../syntax/host-port.ts';
 import type { Admission } from './connection-admission.ts';
 import { fromGrpcError } from './grpc-status.ts';
 import { acceptedKeepalive, defaultKeepalive, type Keepalive, pingSilentClients } from './keepalive.ts';
@@ -398,7 +400,6 @@ export interface LinkOptions extends ChannelOptions, Pick<LinkTiming, 'clock' | 
 
 /** Opens a link to a manager's port at `address` (host:port), verified as a channel. An error closes it. */
 export function openLink(address: string, options: LinkOptions): Link {
-  const end = address.lastIndexOf(':');
   const {
     identity,
     roots,
@@ -408,8 +409,7 @@ export function openLink(address: string, options: LinkOptions): Link {
     versions = linkVersions,
   } = options;
   const socket = connect({
-    host: address.slice(0, end).replace(/^\[|\]$/g, ''),
-    port: Number(address.slice(end + 1)),
+    ...splitHostPort(address),
     servername: serverName,
     ALPNProtocols: protocolsOf(versions),
     secureContext: clientContext(roots, identity),

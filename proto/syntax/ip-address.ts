@@ -2,6 +2,8 @@
  * IPv4 and IPv6 addresses and subnets as numbers: parsing, formatting, comparison. Used by the allocator, by the
  * validation of networks, and by agents, which compare subnets with their hosts' networks.
  */
+import ipaddr from 'ipaddr.js';
+
 export type Family = 4 | 6;
 
 export interface Address {
@@ -17,51 +19,64 @@ export interface Subnet {
 }
 
 const bitsOf: Readonly<Record<Family, number>> = { 4: 32, 6: 128 };
+const ipv6Shifts = Array.from({ length: 16 }, (_, index) => BigInt(120 - 8 * index));
+
+// ipaddr.js also accepts octal, hexadecimal and short IPv4 addresses, zones and long groups. Docker refuses them.
+const dottedForm = /^(?:(?:0|[1-9]\d{0,2})\.){3}(?:0|[1-9]\d{0,2})$/;
+const colonForm = /^(?:::)?(?:[\da-f]{1,4}(?:::?(?=[\da-f])|::$|$))*$/i;
 
 /** Parses an address; undefined when `text` is none. */
 export function parseAddress(text: string): Address | undefined {
-  const value = text.includes(':') ? parseColons(text) : parseDots(text);
-  return value === undefined ? undefined : { family: text.includes(':') ? 6 : 4, value };
+  try {
+    if (dottedForm.test(text)) {
+      return {
+        family: 4,
+        value: BigInt(ipaddr.IPv4.parse(text).octets.reduce((sum, part) => sum * 256 + part)),
+      };
+    }
+    if (!colonForm.test(text)) return undefined;
+    return {
+      family: 6,
+      value: ipaddr.IPv6.parse(text).parts.reduce((sum, part) => (sum << 16n) | BigInt(part), 0n),
+    };
+  } catch {
+    return undefined;
+  }
 }
 
-function parseDots(text: string): bigint | undefined {
-  const parts = text.split('.');
-  if (parts.length !== 4) return undefined;
-  if (!parts.every((part) => /^(0|[1-9]\d{0,2})$/.test(part) && Number(part) <= 255)) return undefined;
-  return BigInt(parts.reduce((sum, part) => sum * 256 + Number(part), 0));
+/** As parseAddress, but an IPv6 address may end with four dotted bytes, and one that maps an IPv4 address is that address. */
+export function parseUnmapped(text: string): Address | undefined {
+  const address = parseAddress(
+    text.replace(/(?<=:)[^:]*\.[^:]*$/, (dotted) => {
+      const digits = parseAddress(dotted)?.value.toString(16).padStart(8, '0');
+      return digits ? `${digits.slice(0, 4)}:${digits.slice(4)}` : dotted;
+    }),
+  );
+  return address && address.value >> 32n === 0xffffn
+    ? { family: 4, value: address.value & 0xffff_ffffn }
+    : address;
 }
 
-function parseColons(text: string): bigint | undefined {
-  const [head = '', tail, ...rest] = text.split('::');
-  if (rest.length > 0) return undefined;
-  const groups = (part: string | undefined) => (part ? part.split(':') : []);
-  const [before, after] = [groups(head), groups(tail)];
-  const gap = 8 - before.length - after.length;
-  if (tail === undefined ? gap !== 0 : gap < 1) return undefined;
-  const all = [...before, ...Array<string>(tail === undefined ? 0 : gap).fill('0'), ...after];
-  if (!all.every((group) => /^[0-9a-fA-F]{1,4}$/.test(group))) return undefined;
-  return all.reduce((sum, group) => sum * 65_536n + BigInt(Number.parseInt(group, 16)), 0n);
+/** The 4 or 16 bytes of an address. */
+export function bytesOf({ family, value }: Address): number[] {
+  const shifts = family === 4 ? ipv6Shifts.slice(-4) : ipv6Shifts;
+  return shifts.map((shift) => Number((value >> shift) & 255n));
+}
+
+/** The 8 or 32 hexadecimal digits of an address; zeros when `text` is none. */
+export function digitsOf(text: string): string {
+  return (parseAddress(text)?.value ?? 0n).toString(16).padStart(isIpv6(text) ? 32 : 8, '0');
 }
 
 /** The usual form of an address: dotted, or RFC 5952's. */
-export function formatAddress({ family, value }: Address): string {
-  if (family === 4) return [24n, 16n, 8n, 0n].map((shift) => (value >> shift) & 255n).join('.');
-  const groups = Array.from({ length: 8 }, (_, at) => (value >> BigInt(16 * (7 - at))) & 0xffffn);
-  const text = groups.map((group) => group.toString(16)).join(':');
-  const zeros = [...text.matchAll(/(?:^|(?<=:))0(?::0)+(?=:|$)/g)];
-  const longest = zeros.reduce<RegExpExecArray | undefined>(
-    (best, run) => (!best || run[0].length > best[0].length ? run : best),
-    undefined,
-  );
-  if (!longest) return text;
-  const end = longest.index + longest[0].length;
-  return `${text.slice(0, longest.index).replace(/:$/, '')}::${text.slice(end).replace(/^:/, '')}`;
+export function formatAddress(address: Address): string {
+  return ipaddr.fromByteArray(bytesOf(address)).toString();
 }
 
 /** Parses `address/bits` and clears the host bits; undefined when `text` is no subnet. */
-export function parseSubnet(text: string): Subnet | undefined {
+export function parseSubnet(text: string, parseHost = parseAddress): Subnet | undefined {
   const [host, prefix, ...rest] = text.split('/');
-  const address = parseAddress(host ?? '');
+  const address = parseHost(host ?? '');
   if (address === undefined || rest.length > 0 || !/^\d{1,3}$/.test(prefix ?? '')) return undefined;
   const prefixBits = Number(prefix);
   if (prefixBits > bitsOf[address.family]) return undefined;
@@ -97,9 +112,14 @@ export function hostOf(cidr: string): string {
   return slash < 0 ? cidr : cidr.slice(0, slash);
 }
 
+/** Whether an address or subnet is written as IPv6. */
+export function isIpv6(text: string): boolean {
+  return text.includes(':');
+}
+
 /** The family of an address or subnet, by its notation. */
 export function familyOf(text: string): Family {
-  return text.includes(':') ? 6 : 4;
+  return isIpv6(text) ? 6 : 4;
 }
 
 /** The subnets in an IPAM configuration; invalid ones are left out. */
@@ -109,8 +129,5 @@ export function subnetsOf(configs: readonly { Subnet?: string }[] | undefined): 
 
 /** The MAC address that belongs to an IPv4 address, with or without prefix: the one that engines before 28 choose. */
 export function macAddressOf(ipv4: string): string {
-  const octets = hostOf(ipv4)
-    .split('.')
-    .map((part) => Number(part).toString(16).padStart(2, '0'));
-  return ['02', '42', ...octets].join(':');
+  return `0242${digitsOf(hostOf(ipv4))}`.match(/../g)!.join(':');
 }

@@ -4,12 +4,14 @@
  * network's id; daemons that share an engine share it. These networks don't leave the host, so a network's
  * `encrypted` option has no effect on them.
  */
+
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { hostOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import type { AttachedNetwork } from '../../engine/container-spec.ts';
 import type { EngineNetworkRequest } from '../../engine/engine.ts';
 import type { WireAttachment, WireNetwork, WireTask } from '../../message-conversion.ts';
-import { bridgeName, type DesiredNetwork, isIpv6, type ReadyNetwork } from '../desired-state.ts';
+import { bridgeName, type DesiredNetwork, type ReadyNetwork } from '../desired-state.ts';
 
 const shortIdLength = 12;
 const swarmIngressName = 'ingress';
@@ -109,7 +111,7 @@ export function engineNetwork(
       .filter(({ subnet }) => subnet !== undefined && subnet !== '')
       .map(({ subnet, gateway, range }) => ({
         subnet: subnet!,
-        ...(gateway ? { gateway: gateway.replace(/\/\d+$/, '') } : {}),
+        ...(gateway ? { gateway: hostOf(gateway) } : {}),
         ...(range ? { ipRange: range } : {}),
       })),
     internal: network.spec?.internal === true,
@@ -193,7 +195,7 @@ export function overlayEngineNetwork(
   for (const [key, value] of Object.entries(network.labels)) {
     if (copiedLabels.test(key)) labels[key] = value;
   }
-  const gateways = network.gateways.map((gateway) => gateway.replace(/\/\d+$/, ''));
+  const gateways = network.gateways.map(hostOf);
   return {
     name: engineName(network.id, network.name, existing),
     labels,

@@ -1,18 +1,10 @@
-/**
- * Attaches containers that are no tasks to cluster networks that allow it. In: requests for such containers,
- * the managers' responses, the addresses of the engine's containers. Out: the complete list of requests for
- * the managers, and for each requester the engine's network with the container's addresses. After a restart
- * the list is restored from the managers' first response; requests that no container uses any more are
- * dropped.
- */
-import { BlockList } from 'node:net';
 import type { Attachment } from '../../../proto/generated/shoal/v1/Attachment.ts';
 import type { AttachmentRequest } from '../../../proto/generated/shoal/v1/AttachmentRequest.ts';
 import { isErrorCode, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log, Random, Timer } from '../../../proto/runtime/runtime.ts';
-import { hostOf } from '../../../proto/syntax/ip-address.ts';
+import { contains, hostOf, parseAddress, parseSubnet } from '../../../proto/syntax/ip-address.ts';
 import type { AddressedContainer } from '../../engine/engine.ts';
-import { type DesiredDataPlane, isIpv6, type ReadyNetwork } from '../desired-state.ts';
+import type { DesiredDataPlane, ReadyNetwork } from '../desired-state.ts';
 import type { LocalContainer } from '../dns/dns-zone.ts';
 
 const answerTimeoutMs = 10_000;
@@ -249,18 +241,11 @@ export async function holdsContainers(
   { networks }: DesiredDataPlane,
   addressesInUse: AttachmentsOptions['addressesInUse'],
 ): Promise<boolean> {
-  const subnets = new BlockList();
-  for (const subnet of networks.flatMap((network) => network.subnets)) {
-    const [address = '', prefix] = subnet.split('/');
-    subnets.addSubnet(address, Number(prefix), familyOf(address));
-  }
+  const subnets = networks.flatMap((network) => network.subnets).flatMap((text) => parseSubnet(text) ?? []);
   try {
-    return [...(await addressesInUse())].some((address) => subnets.check(address, familyOf(address)));
+    const addresses = [...(await addressesInUse())].flatMap((text) => parseAddress(text) ?? []);
+    return addresses.some((address) => subnets.some((subnet) => contains(subnet, address)));
   } catch {
     return true;
   }
-}
-
-function familyOf(address: string): 'ipv4' | 'ipv6' {
-  return isIpv6(address) ? 'ipv6' : 'ipv4';
 }

@@ -3,8 +3,8 @@
  * network, so `docker network prune` removes it from the engine. But an engine keeps a bridge that it did not create,
  * with its addresses, and published ports need nothing else from it.
  */
-import { macAddressOf } from '../../../proto/syntax/ip-address.ts';
-import { bridgeName, type DesiredNetwork, isIpv6 } from '../desired-state.ts';
+import { isIpv6, macAddressOf } from '../../../proto/syntax/ip-address.ts';
+import { bridgeName, type DesiredNetwork } from '../desired-state.ts';
 import type { Kernel } from '../kernel/kernel.ts';
 
 /** Resolves with whether it created the bridge. If it could not, the engine uses the existing one or creates its own. */

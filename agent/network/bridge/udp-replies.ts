@@ -3,9 +3,8 @@
  * replies from the address of its default route, which may be on another network, and clients discard a reply that does
  * not come from the address that they asked. Engines before 28 can't be told which network has the default route.
  */
-import { hostOf } from '../../../proto/syntax/ip-address.ts';
+import { hostOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import type { WireTask } from '../../message-conversion.ts';
-import { isIpv6 } from '../desired-state.ts';
 
 const table = 5700;
 

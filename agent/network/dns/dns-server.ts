@@ -4,6 +4,7 @@
  * (dns-zone.ts decides on them). Queries for other names are forwarded to the client's own upstream servers, else to
  * those of the engine or the host.
  */
+
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { createConnection, createServer, type Server, type Socket as TcpSocket } from 'node:net';
 import packet from 'dns-packet';
@@ -11,7 +12,8 @@ import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/Endpoint
 import { dnsServerPort } from '../../../proto/options/ports.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
-import { type DesiredDataPlane, emptyDataPlane, isIpv6, nameserversOf } from '../desired-state.ts';
+import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
+import { type DesiredDataPlane, emptyDataPlane, nameserversOf } from '../desired-state.ts';
 import { encodeAnswer, encodeFailure, isFailure, typeOf } from './dns-messages.ts';
 import { type ContainerKind, DnsZone, type LocalContainer } from './dns-zone.ts';
 import { HostResolver } from './host-resolver.ts';

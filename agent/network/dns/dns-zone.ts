@@ -16,12 +16,12 @@
  *     a container's id or host name   its address; the same for name and aliases of a container that is no task
  *     10.2.0.192.in-addr.arpa         PTR: the task or service of an address
  */
+import { formatAddress, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import {
   type DesiredDataPlane,
   type DesiredNetwork,
   type DesiredService,
   type Endpoint,
-  isIpv6,
   nameserversOf,
 } from '../desired-state.ts';
 
@@ -334,16 +334,5 @@ function addressOfReverse(name: string): string | undefined {
   if (four !== null) return four.slice(1).reverse().join('.');
   const six = /^((?:[0-9a-f]\.){32})ip6\.arpa$/.exec(name)?.[1];
   if (six === undefined) return undefined;
-  const digits = six.split('.').reverse().join('');
-  return shortIpv6(digits.match(/.{4}/g) ?? []);
-}
-
-/** RFC 5952: no leading zeros, the first longest run of zero groups as `::`. */
-function shortIpv6(groups: readonly string[]): string {
-  const short = groups.map((group) => group.replace(/^0{1,3}/, ''));
-  const text = short.join(':');
-  const runs = text.match(/(?:^|:)0(?::0)+(?=:|$)/g) ?? [];
-  const longest = runs.reduce((best, run) => (run.length > best.length ? run : best), '');
-  if (longest === '') return text;
-  return text.replace(longest, '::').replace(/:{3,}/, '::');
+  return formatAddress({ family: 6, value: BigInt(`0x${six.split('.').reverse().join('')}`) });
 }

@@ -4,7 +4,7 @@
  * that its next packets go to another one. TCP needs this not: established connections stay with their task,
  * and the entries of those that get no answer expire by themselves (conntrack-timeouts.ts).
  */
-import { isIpv6 } from '../desired-state.ts';
+import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import type { Kernel } from '../kernel/kernel.ts';
 import { hexadecimalOf } from './ruleset.ts';
 

@@ -12,12 +12,12 @@
  */
 
 import { dnsServerPort } from '../../../proto/options/ports.ts';
+import { digitsOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import {
   bridgeName,
   type DesiredDataPlane,
   type DesiredNetwork,
   type DesiredService,
-  isIpv6,
   nameserversOf,
   type PublishedPort,
   vxlanName,
@@ -458,11 +458,5 @@ const vxlanPattern = `${vxlanName({ vxlanId: 0 }).slice(0, -1)}*`;
 
 /** An IPv6 address as nft prints raw payload: 0x and its digits without leading zeros. */
 export function hexadecimalOf(address: string): string {
-  const [head = '', tail] = address.split('::');
-  const groups = (part: string) => part.split(':').filter((group) => group !== '');
-  const front = groups(head);
-  const back = groups(tail ?? '');
-  const middle = tail === undefined ? [] : Array<string>(8 - front.length - back.length).fill('0');
-  const digits = [...front, ...middle, ...back].map((group) => group.padStart(4, '0')).join('');
-  return `0x${digits.replace(/^0+(?=.)/, '')}`;
+  return `0x${digitsOf(address).replace(/^0+(?=.)/, '')}`;
 }

@@ -7,13 +7,8 @@
  * addresses are. Every host answers for virtual addresses: for IPv4 through a local route on the bridge, for
  * IPv6 through an address on it, which neighbour discovery requires.
  */
-import {
-  bridgeName,
-  type DesiredDataPlane,
-  type DesiredNetwork,
-  isIpv6,
-  vxlanName,
-} from '../desired-state.ts';
+import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
+import { bridgeName, type DesiredDataPlane, type DesiredNetwork, vxlanName } from '../desired-state.ts';
 import {
   decodePublicKeys,
   type GivenAddress,

@@ -9,6 +9,7 @@
  */
 
 import { wireguardPorts } from '../../../proto/options/ports.ts';
+import { joinHostPort } from '../../../proto/syntax/host-port.ts';
 import type { DesiredDataPlane } from '../desired-state.ts';
 
 /** A key is in one of two slots, each with its interface and UDP port. */
@@ -158,7 +159,7 @@ export function tunnelsOf(desired: DesiredDataPlane, keys: PublicKeys): Tunnels 
 }
 
 function endpointOf(underlay: string, slot: KeySlot): string {
-  return `${underlay.includes(':') ? `[${underlay}]` : underlay}:${tunnelPort(slot)}`;
+  return joinHostPort(underlay, tunnelPort(slot));
 }
 
 /** The operations that create or change tunnels; they run before vxlan interfaces are bound to them. */

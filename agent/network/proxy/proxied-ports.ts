@@ -3,13 +3,9 @@
  * on a node with one those of services with `shoal.ingress=proxy-protocol`. Pure. In: the desired state. Out:
  * the targets of each port, and which ports can't be served, in words.
  */
-import {
-  type DesiredDataPlane,
-  type DesiredService,
-  type Endpoint,
-  isIpv6,
-  type PublishedPort,
-} from '../desired-state.ts';
+import { joinHostPort } from '../../../proto/syntax/host-port.ts';
+import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
+import type { DesiredDataPlane, DesiredService, Endpoint, PublishedPort } from '../desired-state.ts';
 
 /**
  * The service option for published ports: `local` sends connections only to tasks of the same node,
@@ -158,7 +154,7 @@ export function proxyDifference(
   const words = ({ targets }: ProxiedPort) =>
     targets
       .map(({ address, port, weight }) => {
-        const of = isIpv6(address) ? `[${address}]:${port}` : `${address}:${port}`;
+        const of = joinHostPort(address, port);
         return weight === undefined ? of : `${of} weight ${weight}`;
       })
       .join(', ') || 'nobody';

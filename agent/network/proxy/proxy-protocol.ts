@@ -2,6 +2,7 @@
  * The header by which a proxy sends a server the client's address: PROXY protocol, version 2, as defined in
  * HAProxy's proxy-protocol.txt (2.2, "Binary header format"). Pure.
  */
+import { type Address, bytesOf, parseUnmapped } from '../../../proto/syntax/ip-address.ts';
 
 /** One end of a connection: an IPv4 or IPv6 address, IPv4 also as IPv6 writes it (`::ffff:192.0.2.1`). */
 export interface Side {
@@ -13,6 +14,8 @@ const signature = Uint8Array.of(0x0d, 0x0a, 0x0d, 0x0a, 0x00, 0x0d, 0x0a, 0x51, 
 /** Version 2, command PROXY: the connection is forwarded for a client. */
 const versionAndCommand = 0x21;
 const familyAndStream = { ipv4: 0x11, ipv6: 0x21 } as const;
+/** IPv4 addresses are mapped to ::ffff:0:0/96. */
+const mappedPrefix = [...Array<number>(10).fill(0), 0xff, 0xff];
 
 /**
  * The header's bytes for a TCP connection from `source` to `destination`, the address that the client
@@ -20,10 +23,12 @@ const familyAndStream = { ipv4: 0x11, ipv6: 0x21 } as const;
  * port.
  */
 export function proxyProtocolHeader(source: Side, destination: Side): Uint8Array {
-  const sides = [source, destination].map(({ address }) => bytesOf(address));
-  const short = sides.map(asIpv4);
-  const isIpv4 = short.every((one) => one !== undefined);
-  const addresses = (isIpv4 ? short : sides).flatMap((one) => one ?? []);
+  const sides = [source, destination].map(addressOf);
+  const isIpv4 = sides.every(({ family }) => family === 4);
+  const addresses = sides.flatMap((side) => [
+    ...(!isIpv4 && side.family === 4 ? mappedPrefix : []),
+    ...bytesOf(side),
+  ]);
   const body = [...addresses, ...portBytes(source), ...portBytes(destination)];
   const family = isIpv4 ? familyAndStream.ipv4 : familyAndStream.ipv6;
   return Uint8Array.from([
@@ -36,36 +41,11 @@ export function proxyProtocolHeader(source: Side, destination: Side): Uint8Array
   ]);
 }
 
-/** The 16 bytes of an address; IPv4 addresses are mapped to ::ffff:0:0/96. */
-function bytesOf(address: string): number[] {
+function addressOf({ address }: Side): Address {
   // The zone names an interface of this host and means nothing to others.
-  const bare = address.replace(/%.*$/, '');
-  const [, front = '', ipv4] = /^(.*?)(\d{1,3}(?:\.\d{1,3}){3})$/.exec(bare) ?? [];
-  const tail = ipv4?.split('.').map(Number);
-  const groups =
-    tail === undefined ? bare : `${front}${hexadecimal(tail.slice(0, 2))}:${hexadecimal(tail.slice(2))}`;
-  const whole = tail !== undefined && front === '' ? `::ffff:${groups}` : groups;
-  const halves = whole.split('::').map((half) => (half === '' ? [] : half.split(':')));
-  const [before = [], after] = halves;
-  const missing = 8 - before.length - (after?.length ?? 0);
-  const isWhole = after === undefined ? missing === 0 : missing > 0;
-  const all = [...before, ...Array<string>(Math.max(0, missing)).fill('0'), ...(after ?? [])];
-  const isAddress = isWhole && halves.length <= 2 && all.every((group) => /^[0-9a-f]{1,4}$/i.test(group));
-  if (!isAddress || tail?.some((byte) => byte > 255)) throw new RangeError(`"${address}" is no IP address`);
-  return all.flatMap((group) => {
-    const value = Number.parseInt(group, 16);
-    return [value >> 8, value & 0xff];
-  });
-}
-
-function hexadecimal(bytes: readonly number[]): string {
-  return bytes.map((byte) => byte.toString(16).padStart(2, '0')).join('');
-}
-
-/** The last four bytes of a mapped IPv4 address; undefined for others. */
-function asIpv4(bytes: readonly number[]): number[] | undefined {
-  const isMapped = bytes.slice(0, 10).every((byte) => byte === 0) && bytes[10] === 0xff && bytes[11] === 0xff;
-  return isMapped ? bytes.slice(12) : undefined;
+  const parsed = parseUnmapped(address.replace(/%.*$/, ''));
+  if (parsed === undefined) throw new RangeError(`"${address}" is no IP address`);
+  return parsed;
 }
 
 function portBytes({ port }: Side): [number, number] {

@@ -3,9 +3,9 @@
  * port, the node's desired and actual state, and files of /proc for the task's network namespace. Out: steps
  * in words; one that breaks is the last.
  */
-import { bridgeName, isIpv6 } from '../desired-state.ts';
+import { digitsOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
+import { bridgeName } from '../desired-state.ts';
 import { inetTable } from '../nftables/nft-objects.ts';
-import { hexadecimalOf } from '../nftables/ruleset.ts';
 import { decodePublicKeys } from '../overlay/wireguard.ts';
 import { type Step, stepToPeer, type TraceContext } from './task-trace.ts';
 
@@ -113,19 +113,12 @@ function accepts(own: string, address: string): boolean {
 }
 
 function asProcWrites(address: string): string {
-  const bytes = isIpv6(address)
-    ? hexadecimalOf(address).slice(2).padStart(32, '0')
-    : address
-        .split('.')
-        .map((one) => Number(one).toString(16).padStart(2, '0'))
-        .join('');
-  const groups = bytes.toUpperCase().match(/.{8}/g) ?? [];
+  const groups = digitsOf(address).toUpperCase().match(/.{8}/g) ?? [];
   return groups.map((group) => (group.match(/../g) ?? []).reverse().join('')).join('');
 }
 
 function hasAddress(files: ReadonlyMap<string, string>, address: string): boolean {
   if (!isIpv6(address))
     return new RegExp(`\\|-- ${address.replaceAll('.', '\\.')}$`, 'm').test(files.get('fib_trie') ?? '');
-  const digits = hexadecimalOf(address).slice(2).padStart(32, '0');
-  return (files.get('if_inet6') ?? '').split('\n').some((line) => line.startsWith(`${digits} `));
+  return (files.get('if_inet6') ?? '').split('\n').some((line) => line.startsWith(`${digitsOf(address)} `));
 }

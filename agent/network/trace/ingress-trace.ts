@@ -2,7 +2,8 @@
  * Traces where a connection from outside to a port published on this node would go. Pure. In: the port, the
  * node's desired and actual state. Out: a trace as in task-trace.ts.
  */
-import { bridgeName, type DesiredNetwork, type DesiredService, isIpv6 } from '../desired-state.ts';
+import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
+import { bridgeName, type DesiredNetwork, type DesiredService } from '../desired-state.ts';
 import { inetTable } from '../nftables/nft-objects.ts';
 import { isLookedUp } from '../nftables/ruleset.ts';
 import {

@@ -4,12 +4,12 @@
  * words, and for each address the tasks that the connection may reach. A step that breaks is the last of its
  * path. At another node the trace continues with that node's own answer (arrival-trace.ts).
  */
+import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import {
   bridgeName,
   type DesiredDataPlane,
   type DesiredNetwork,
   type Endpoint,
-  isIpv6,
   vxlanName,
 } from '../desired-state.ts';
 import { DnsZone } from '../dns/dns-zone.ts';

@@ -2,12 +2,14 @@
  * Finds out whether this host is a copy of a manager that still runs. The copy must not start its manager: it would vote
  * under the original's name, or lead a second cluster with the same services.
  */
+
 import { connect } from 'node:tls';
 import type { HeldIdentity } from '../../../agent/identity/identity-options.ts';
 import { duplicateNode } from '../../../proto/rpc/duplicate-node.ts';
 import { clientContext } from '../../../proto/rpc/tls-context.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
-import { hostOf, portOf } from '../host-addresses.ts';
+import { splitHostPort } from '../../../proto/syntax/host-port.ts';
+import { hostOf } from '../host-addresses.ts';
 
 /** The start of a manager whose address has changed is delayed by this time at most. */
 const answerTimeoutMs = 2_000;
@@ -20,8 +22,7 @@ export async function refuseCopiedManager(address: string, held: HeldIdentity, c
   const { identity, certificate } = held;
   const isOriginalThere = await new Promise<boolean>((resolve) => {
     const socket = connect({
-      host: hostOf(address).replace(/^\[|\]$/g, ''),
-      port: portOf(address),
+      ...splitHostPort(address),
       // A node's certificate has its id as a DNS name.
       servername: certificate.nodeId,
       ALPNProtocols: ['h2'],

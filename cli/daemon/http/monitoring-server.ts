@@ -2,12 +2,13 @@
  * What monitoring asks of a daemon, over HTTP: /metrics for Prometheus, /health and /ready for load balancers and
  * service managers. In: its address, metrics and state. It answers anyone who reaches it, and nothing secret.
  */
+
 import { createServer, type Server } from 'node:http';
 import { Counter, Gauge, type Registry } from 'prom-client';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Log } from '../../../proto/runtime/runtime.ts';
 import { packageVersion } from '../../../proto/runtime/version.ts';
-import { hostOf, portOf } from '../host-addresses.ts';
+import { splitHostPort } from '../../../proto/syntax/host-port.ts';
 
 const defaultPort = 9323;
 
@@ -45,7 +46,7 @@ export function serveMonitoring(address: string, daemon: Monitored, log: Log): S
   });
   server.on('error', (error) => log.error({ address }, `metrics are not served: ${messageOf(error)}`));
   const withPort = /:\d+$/.test(address) ? address : `${address}:${defaultPort}`;
-  server.listen(portOf(withPort), hostOf(withPort).replace(/^\[|\]$/g, ''));
+  server.listen(splitHostPort(withPort));
   return server;
 }
 

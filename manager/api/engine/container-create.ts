@@ -9,7 +9,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { EngineClient, EngineResponse } from '../../../proto/engine/engine-client.ts';
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import { macAddressOf } from '../../../proto/syntax/ip-address.ts';
+import { hostOf, isIpv6, macAddressOf } from '../../../proto/syntax/ip-address.ts';
 import type { ApiHost, ContainerNetwork } from '../api-host.ts';
 import type { EngineNetwork } from './engine-networks.ts';
 import { proxyRequest, refuseRequest } from './engine-proxy.ts';
@@ -154,11 +154,8 @@ export async function attachOne(
  * hosts, whose containers would keep sending to the former one. So the MAC address is derived from the IP address.
  */
 export function endpointConfigFor(network: ContainerNetwork, requested: EndpointConfig): EndpointConfig {
-  const bare = network.addresses.map((address) => address.replace(/\/\d+$/, ''));
-  const [IPv4Address, IPv6Address] = [
-    bare.find((one) => !one.includes(':')),
-    bare.find((one) => one.includes(':')),
-  ];
+  const bare = network.addresses.map(hostOf);
+  const [IPv4Address, IPv6Address] = [bare.find((one) => !isIpv6(one)), bare.find(isIpv6)];
   return {
     ...requested,
     ...(IPv4Address ? { MacAddress: requested.MacAddress || macAddressOf(IPv4Address) } : {}),

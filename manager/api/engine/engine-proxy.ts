@@ -8,8 +8,8 @@
 import http, { type IncomingMessage, type ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream';
 import { errorResponse } from '../../../proto/api/http-errors.ts';
-import { messageOf, isShoalError } from '../../../proto/runtime/errors.ts';
 import { type EngineClient, engineUnavailable } from '../../../proto/engine/engine-client.ts';
+import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Log } from '../../../proto/runtime/runtime.ts';
 
 const connectionHeaders: ReadonlySet<string> = new Set([

@@ -12,8 +12,7 @@
 import { type IncomingMessage, STATUS_CODES } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { errorResponse } from '../../../proto/api/http-errors.ts';
-import { type EngineClient } from '../../../proto/engine/engine-client.ts';
-import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
+import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 
 const headEnd = Buffer.from('\r\n\r\n');

@@ -11,7 +11,7 @@ import type { AuditRecord, Caller } from '../../../proto/objects/access.ts';
 import { type Id, newId } from '../../../proto/objects/ids.ts';
 import { type Labels, stackLabel } from '../../../proto/objects/objects.ts';
 import { lockedMessage } from '../../../proto/pki/credentials.ts';
-import { assertNever, ShoalError, type ErrorCode, isShoalError } from '../../../proto/runtime/errors.ts';
+import { assertNever, ShoalError } from '../../../proto/runtime/errors.ts';
 import { maximumMinor } from '../../../proto/runtime/version.ts';
 import { hasStack, outsideOfStacks } from '../../model/access/ownership.ts';
 import type { Change } from '../../model/change.ts';

@@ -1,7 +1,7 @@
 /** /networks: the networks of the cluster and of this node's engine in one list. */
 import { type Request, type Response, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
-import { type EngineClient } from '../../../proto/engine/engine-client.ts';
+import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { NetworkId } from '../../../proto/objects/ids.ts';
 import { type Network, type NetworkSpec, networkIdLabel } from '../../../proto/objects/objects.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';

@@ -25,6 +25,7 @@ import {
 } from '../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
+import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import { expand } from '../../../proto/syntax/template.ts';
 import { clusterAttachments, ingressNetwork } from '../../model/networks/network-attachment.ts';
 import { whyNewPortFails } from '../../model/networks/node-obstacles.ts';
@@ -110,7 +111,7 @@ function containersOn(node: ClusterNode, network: NetworkId): OverlayContainer[]
     const addresses = ContainerAddresses.find((one) => one.ID === ID)?.Addresses ?? [];
     return NetworkID !== network || addresses.length === 0
       ? []
-      : [{ names: Names, addresses: addresses.map(withoutPrefix) }];
+      : [{ names: Names, addresses: addresses.map(hostOf) }];
   });
 }
 
@@ -123,17 +124,13 @@ function peerOf(peer: ClusterNode, id: NetworkId, publicKey: (nodeId: string) =>
     node_id: peer.ID,
     hostname: peer.Description.Hostname,
     underlay: peer.Description.Engine.Labels[dataPathLabel] || peer.Status.Addr,
-    gateways: addressesOn(peer, id).map(withoutPrefix),
+    gateways: addressesOn(peer, id).map(hostOf),
     wireguard_public_key: publicKey(peer.ID),
   };
 }
 
 function addressesOn(node: ClusterNode, id: NetworkId): string[] {
   return node.Attachments?.find(({ NetworkID }) => NetworkID === id)?.Addresses ?? [];
-}
-
-function withoutPrefix(address: string): string {
-  return address.replace(/\/\d+$/, '');
 }
 
 /** Services with an address or a published port on one of `networks`. */
@@ -167,7 +164,7 @@ export function serviceStateOf(view: View, id: ServiceId): OverlayService | unde
       network_id: network.ID,
       virtual_addresses: (Endpoint.VirtualIPs ?? [])
         .filter(({ NetworkID }) => NetworkID === network.ID)
-        .map(({ Addr }) => withoutPrefix(Addr)),
+        .map(({ Addr }) => hostOf(Addr)),
       aliases: config.Aliases ?? [],
     })),
     ports: (Endpoint.Ports ?? [])
@@ -227,7 +224,7 @@ function endpointOf(view: View, service: Service, task: Task): OverlayEndpoint |
     addresses: Object.fromEntries(
       (isProxy(node) ? [] : (task.NetworksAttachments ?? [])).map(({ NetworkID, Addresses }) => [
         NetworkID,
-        Addresses.map(withoutPrefix).join(','),
+        Addresses.map(hostOf).join(','),
       ]),
     ),
     is_draining: isDraining(task),

@@ -2,9 +2,11 @@
  * Tests whether a host is up without a program of ours on it, by a TCP connection to its cluster port. A refused
  * connection counts as up, because the host's kernel sent the refusal.
  */
+
 import { connect } from 'node:net';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
+import { withoutBrackets } from '../../../proto/syntax/host-port.ts';
 import type { View } from '../../model/view.ts';
 
 const usualClusterPort = 2377;
@@ -48,7 +50,7 @@ export function probeTargetOf(
   const [node, self] = [view.get('node', nodeId), view.get('node', selfNodeId as NodeId)];
   const address = node?.ManagerStatus?.Addr ?? self?.ManagerStatus?.Addr ?? '';
   return {
-    host: (node?.Status.Addr ?? '').replace(/^\[|\]$/g, ''),
+    host: withoutBrackets(node?.Status.Addr ?? ''),
     port: Number(/:(\d+)$/.exec(address)?.[1] ?? usualClusterPort),
   };
 }

@@ -1,6 +1,12 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { formatAddress, formatSubnet, parseAddress, parseSubnet } from '../../../proto/syntax/ip-address.ts';
+import {
+  formatAddress,
+  formatSubnet,
+  parseAddress,
+  parseSubnet,
+  parseUnmapped,
+} from '../../../proto/syntax/ip-address.ts';
 
 describe('store: IP addresses', () => {
   for (const [text, expected] of [
@@ -33,10 +39,29 @@ describe('store: IP addresses', () => {
       ':1::',
       '1:',
       '12345::',
+      '00001::',
+      '10.1',
+      '167772161',
+      '012.0.0.1',
+      '0xa.0.0.1',
+      'fe80::1%eth0',
+      '::ffff:10.0.0.1',
     ];
     for (const text of bad) assert.equal(parseAddress(text), undefined, text);
     for (const text of ['10.0.0.0/33', 'fd00::/129', 'fd00::', '10.0.0.0/1/2', '10.0.0.0/'])
       assert.equal(parseSubnet(text), undefined, text);
+  });
+
+  it('reads an IPv6 address that maps an IPv4 address as that address, and no other', () => {
+    const read = (text: string) => formatAddress(parseUnmapped(text)!);
+    assert.deepEqual(['::ffff:10.0.0.1', '::FFFF:a00:1', '::10.0.0.1', '64:ff9b::10.0.0.1'].map(read), [
+      '10.0.0.1',
+      '10.0.0.1',
+      '::a00:1',
+      '64:ff9b::a00:1',
+    ]);
+    for (const text of ['::ffff:10.0.1', '::ffff:010.0.0.1', '10.0.0.1::'])
+      assert.equal(parseUnmapped(text), undefined, text);
   });
 
   it('formatted addresses are parsed again', () => {

@@ -2,6 +2,7 @@
 
 import { type NetworkTrace, outcomeOf, type TraceStep } from '../../../../proto/api/network-trace.ts';
 import type { NetworkProbeResult } from '../../../../proto/generated/shoal/v1/NetworkProbeResult.ts';
+import { joinHostPort } from '../../../../proto/syntax/host-port.ts';
 
 type Way = NetworkTrace['Ways'][number];
 
@@ -87,7 +88,7 @@ function isAccepted({ outcome }: Attempt): boolean {
 
 function stepOf(attempt: Attempt): TraceStep {
   const { node, origin, address, port, outcome } = attempt;
-  const to = `${address.includes(':') ? `[${address}]` : address}:${port}`;
+  const to = joinHostPort(address, port);
   const Text = `a TCP connection ${origin} to ${to} ${connectionWords[outcome] ?? outcome}`;
   return { Node: node, Text, Breaks: !isAccepted(attempt) };
 }
