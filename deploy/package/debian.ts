@@ -184,9 +184,9 @@ Priority: optional
 Depends: libc6 (>= 2.28), libstdc++6, nftables, iptables, iproute2, conntrack, kmod
 Recommends: docker.io | docker-ce, wireguard-tools
 Description: Docker Swarm compatible cluster scheduler with fast failover
- Shoal runs compose files and services on a cluster of Docker hosts. It has the
- commands, flags and API of Docker Swarm mode, replaces the tasks of a lost host
- within seconds, and explains why a task is not running.
+ Shoal runs compose files and services on a cluster of Docker hosts. It has
+ the commands, flags and API of Docker Swarm mode, replaces the tasks of a
+ lost host within seconds, and explains why a task is not running.
  .
  This package contains the daemon shoald and the command-line client shoal.
 `;
