@@ -3,9 +3,11 @@
  * which the node's shoald answers, kept open by a relay (relay.ts). The first such task starts the relay, and the last
  * one ends it; a restarted shoald finds it again.
  */
+
 import { spawn } from 'node:child_process';
 import { chmodSync, chownSync, existsSync, mkdirSync, rmSync, statSync } from 'node:fs';
 import { createConnection, type Socket } from 'node:net';
+import pLimit from 'p-limit';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, within } from '../../proto/runtime/runtime.ts';
 import type { WireTask } from '../message-conversion.ts';
@@ -36,7 +38,7 @@ export class DockerSocket {
   /** Closes when the relay ends. */
   #relay: Socket | undefined;
   /** The relay is started, found and ended in the order of the calls. */
-  #turn: Promise<void> = Promise.resolve();
+  readonly #inTurn = pLimit(1);
 
   constructor(options: DockerSocketOptions) {
     this.#options = options;
@@ -78,12 +80,6 @@ export class DockerSocket {
 
   #use(task: WireTask): void {
     this.#users.set(task.id ?? '', task.service_annotations?.name ?? '');
-  }
-
-  #inTurn(work: () => Promise<void>): Promise<void> {
-    const done = this.#turn.then(work);
-    this.#turn = done.catch(() => {});
-    return done;
   }
 
   async #open(): Promise<void> {

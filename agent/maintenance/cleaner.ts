@@ -4,6 +4,7 @@
  */
 import { rm } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
+import pLimit from 'p-limit';
 import type { CleanupItems } from '../../proto/generated/shoal/v1/CleanupItems.ts';
 import type { CleanupPolicy__Output as CleanupPolicy } from '../../proto/generated/shoal/v1/CleanupPolicy.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
@@ -12,7 +13,6 @@ import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
 import { taskIdLabel } from '../engine/container-spec.ts';
 import type { DiskUse } from '../engine/disk-fullness.ts';
 import type { EngineStorage, StoredContainer, StoredImage } from '../engine/engine.ts';
-import { Semaphore } from '../tasks/semaphore.ts';
 import { isDue, namesOf, periodMsOf, removableContainers, unusedImages } from './cleanup-rules.ts';
 
 export interface CleanerOptions {
@@ -40,7 +40,7 @@ interface Candidate {
 
 export class Cleaner {
   readonly #options: CleanerOptions;
-  readonly #oneAtATime = new Semaphore(1);
+  readonly #oneAtATime = pLimit(1);
   #policy: CleanupPolicy = {};
   #timer: Timer | undefined;
   #unusedSince: UnusedSince | undefined;
@@ -55,9 +55,9 @@ export class Cleaner {
     this.pause();
     this.#policy = policy;
     const periodMs = periodMsOf(policy);
-    await this.#oneAtATime
-      .run(() => (periodMs === undefined ? this.#forget() : this.#clean()))
-      .catch((error) => log.warn({ reason: messageOf(error) }, 'the cleanup was interrupted; it is retried'));
+    await this.#oneAtATime(() => (periodMs === undefined ? this.#forget() : this.#clean())).catch((error) =>
+      log.warn({ reason: messageOf(error) }, 'the cleanup was interrupted; it is retried'),
+    );
     if (periodMs === undefined || this.#policy !== policy) return;
     this.#timer = clock.after(periodMs, () => void this.follow(policy));
   }
@@ -69,7 +69,7 @@ export class Cleaner {
 
   /** Removes unused images without a tag, whatever the policy. Resolves with their number. */
   pruneImages(): Promise<number> {
-    return this.#oneAtATime.run(async () => {
+    return this.#oneAtATime(async () => {
       let removed = 0;
       // Removing an image may leave its parent without children.
       for (let before = -1; before < removed; ) {

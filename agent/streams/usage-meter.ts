@@ -4,6 +4,7 @@
  * metrics. Out: samples at the requested interval. It keeps only the previous values, to compute rates.
  */
 
+import pLimit from 'p-limit';
 import type { UsageMetric__Output as UsageMetric } from '../../proto/generated/shoal/v1/UsageMetric.ts';
 import type { UsageSample } from '../../proto/generated/shoal/v1/UsageSample.ts';
 import type { UsageSubscription__Output as UsageSubscription } from '../../proto/generated/shoal/v1/UsageSubscription.ts';
@@ -81,15 +82,8 @@ export class UsageMeter {
 
   async #measureAll(): Promise<void> {
     this.#isMeasuring = true;
-    const waiting = this.#selectedTasks();
-    const samples: UsageSample[] = [];
-    const work = async (): Promise<void> => {
-      for (let one = waiting.shift(); one; one = waiting.shift()) {
-        const sample = await this.#sample(one);
-        if (sample) samples.push(sample);
-      }
-    };
-    await Promise.all(Array.from({ length: maxParallel }, work));
+    const measured = await pLimit(maxParallel).map(this.#selectedTasks(), (one) => this.#sample(one));
+    const samples = measured.filter((sample) => sample !== undefined);
     this.#previous = this.#next;
     this.#next = new Map();
     this.#isMeasuring = false;

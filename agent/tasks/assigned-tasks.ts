@@ -4,6 +4,8 @@
  * only). After a restart it finds the containers with this node's id and reports their state; it restarts
  * none of them.
  */
+
+import pLimit from 'p-limit';
 import { taskStateRank } from '../../proto/objects/task-state.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock, Log } from '../../proto/runtime/runtime.ts';
@@ -23,7 +25,6 @@ import { TaskNetworks } from '../network/bridge/task-networks.ts';
 import type { StatusReporter } from '../status-reporter.ts';
 import { type Contact, IsolationMonitor } from './isolation-monitor.ts';
 import type { TaskFiles, TaskSecrets } from './secret-files.ts';
-import { Semaphore } from './semaphore.ts';
 import { TaskController, type TaskControllerOptions } from './task-controller.ts';
 import type { StoredTask, TaskStore } from './task-store.ts';
 
@@ -84,7 +85,7 @@ export class Worker {
       config: (id) => this.#configs.get(id),
     };
     const { engine, clock, log, files, node, dockerSocket } = options;
-    const semaphore = new Semaphore(simultaneousStarts);
+    const semaphore = pLimit(simultaneousStarts);
     this.#isolation = new IsolationMonitor(clock, (taskId) => {
       log.warn(
         { task: taskId },

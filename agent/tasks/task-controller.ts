@@ -3,6 +3,8 @@
  * managers want, events of the container. Out: the container, and a status for every change. While the engine
  * does not answer it waits; a task never fails because the engine is unavailable.
  */
+
+import type { LimitFunction } from 'p-limit';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import { parseRotation, rotateLabel } from '../../proto/options/rotation.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
@@ -21,7 +23,6 @@ import { HealthMonitor } from './health-monitor.ts';
 import { type Action, type ContainerView, type DesiredTask, nextAction } from './next-action.ts';
 import { ProgressReporter } from './progress-reporter.ts';
 import { filesNamedBy, planFiles } from './secret-files.ts';
-import type { Semaphore } from './semaphore.ts';
 
 const firstRetryMs = 250;
 const lastRetryMs = 5_000;
@@ -36,7 +37,7 @@ export interface TaskControllerOptions extends PreparationOptions {
   readonly clock: Clock;
   readonly log: Log;
   /** Limits how many containers are created and started at once. */
-  readonly semaphore: Semaphore;
+  readonly semaphore: LimitFunction;
 }
 
 export interface TaskListener {
@@ -266,7 +267,7 @@ export class TaskController {
     try {
       const prepared = await prepareContainer(() => this.#task, this.#options, this.#progress, abort.signal);
       if (abort.signal.aborted) return;
-      const made = this.#options.semaphore.run(() => this.#create(prepared, abort.signal));
+      const made = this.#options.semaphore(() => this.#create(prepared, abort.signal));
       await this.#progress.during('waiting for the engine to create its container', made);
     } catch (error) {
       if (isShoalError(error, 'unavailable')) throw error;
@@ -338,7 +339,7 @@ export class TaskController {
     const view = this.#view;
     if (typeof view !== 'object') return;
     try {
-      const started = this.#options.semaphore.run(() => this.#options.engine.start(view.id));
+      const started = this.#options.semaphore(() => this.#options.engine.start(view.id));
       await this.#progress.during('waiting for the engine to start its container', started);
       await this.#inspect();
     } catch (error) {

@@ -1,4 +1,5 @@
 /** One check of all hosts. In: the store, and a way to send requests to agents. Out: what was measured, not judged. */
+import pLimit from 'p-limit';
 import type { HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
 import type { PortProbe } from '../../proto/generated/shoal/v1/PortProbe.ts';
 import type { HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
@@ -105,11 +106,10 @@ export class HostCheckRun {
   }
 
   async #onEach(ids: readonly NodeId[], work: (id: NodeId) => Promise<void>): Promise<void> {
-    const queue = ids.filter((id) => !this.#errors.has(id)).values();
-    const takeFromQueue = async (): Promise<void> => {
-      for (const id of queue) await work(id).catch((error) => this.#errors.set(id, messageOf(error)));
-    };
-    await Promise.all(Array.from({ length: nodesAtATime }, takeFromQueue));
+    const asked = ids.filter((id) => !this.#errors.has(id));
+    await pLimit(nodesAtATime).map(asked, (id) =>
+      work(id).catch((error) => this.#errors.set(id, messageOf(error))),
+    );
   }
 }
 

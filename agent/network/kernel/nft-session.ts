@@ -3,8 +3,10 @@
  * ms against 1 ms, measured on 2026-12-19), and every node has to apply a change before it is complete. In:
  * commands. Out: a promise that they were applied as one transaction, or nft's error message.
  */
+
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
+import pLimit from 'p-limit';
 import { Coprocess } from './coprocess.ts';
 import type { ShellPool } from './shell-pool.ts';
 
@@ -27,7 +29,7 @@ export class NftSession {
   #program: Coprocess | undefined;
   #isSupported: boolean | undefined;
   #lines = 0;
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #inTurn = pLimit(1);
 
   constructor(shells: ShellPool, prefix: readonly string[]) {
     this.#shells = shells;
@@ -43,11 +45,11 @@ export class NftSession {
   run(commands: readonly string[]): Promise<string | undefined> {
     const line = commands.join(separator);
     const isSuitable = line.length <= longestLine && !line.includes('\n');
-    const turn = this.#last.then(async () => {
+    const turn = this.#inTurn(async () => {
       const program = await this.#running();
       return isSuitable ? program && (await request(program, line)) : undefined;
     });
-    this.#last = turn.catch(() => {});
+    turn.catch(() => {});
     // The session is started all the same: long commands are usually followed by short ones.
     return isSuitable ? turn : Promise.resolve(undefined);
   }

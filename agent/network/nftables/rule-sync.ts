@@ -6,6 +6,7 @@
  * are known only the differences are worked out, otherwise they are read from the kernel.
  */
 
+import pLimit from 'p-limit';
 import { dnsServerPort } from '../../../proto/options/ports.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import { type DesiredDataPlane, nameserversOf, type PublishedPort } from '../desired-state.ts';
@@ -39,7 +40,7 @@ export class RuleSync {
   /** The state whose rules are programmed; undefined: not known. */
   #programmedState: DesiredDataPlane | undefined;
   #refused: ReadonlyMap<string, string> = new Map();
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #inTurn = pLimit(1);
   /** Counts the starts and ends of changes, to detect one that happened in between. */
   #turns = 0;
 
@@ -84,15 +85,13 @@ export class RuleSync {
     for (let reads = 1; ; reads += 1) {
       // Reading a large ruleset takes long, so other changes continue meanwhile.
       const listing = readsKernel ? await this.#readRuleset() : undefined;
-      const turn = this.#last.then(() =>
+      const state = await this.#inTurn(() =>
         // A change in between makes the listing useless. The last attempt reads it again within its turn,
         // which delays all other changes.
         listing === undefined || this.#isCurrent(listing) || reads === maxReads
           ? this.#program(desired(), listing)
           : undefined,
       );
-      this.#last = turn.catch(() => {});
-      const state = await turn;
       if (state !== undefined) return state;
     }
   }
@@ -101,12 +100,10 @@ export class RuleSync {
    * Retries the ports that another program had. Whether one is free now: then the rules must be synced again.
    */
   retryPorts(): Promise<boolean> {
-    const turn = this.#last.then(async () => {
+    return this.#inTurn(async () => {
       const isOneFree = await this.#ports.retry();
       return (await this.#proxy.retry()) || isOneFree;
     });
-    this.#last = turn.catch(() => {});
-    return turn;
   }
 
   /** Whether nothing was changed since the listing was read. */
@@ -197,7 +194,7 @@ export class RuleSync {
 
   /** Leaves the rules in place, releases the ports and ends the proxy's connections. */
   async stop(): Promise<void> {
-    await this.#last;
+    await this.#inTurn(() => {});
     this.#ports.stop();
     this.#proxy.stop();
   }

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import pLimit from 'p-limit';
 import type { EngineNetworkRequest } from '../../../../agent/engine/engine.ts';
 import { SimulatedEngine } from '../../../../agent/engine/simulated/simulated-engine.ts';
 import { statusOfWire, type WireNetwork, type WireTask } from '../../../../agent/message-conversion.ts';
@@ -12,7 +13,6 @@ import {
   wantedAttachment,
 } from '../../../../agent/network/bridge/bridge-plan.ts';
 import { TaskNetworks } from '../../../../agent/network/bridge/task-networks.ts';
-import { Semaphore } from '../../../../agent/tasks/semaphore.ts';
 import { TaskController } from '../../../../agent/tasks/task-controller.ts';
 import { networkIdLabel } from '../../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
@@ -207,7 +207,7 @@ function driverOf(
       networks,
       files: new MemoryTaskFiles(),
       payloads: { secret: () => undefined, config: () => undefined },
-      semaphore: new Semaphore(1),
+      semaphore: pLimit(1),
     },
     { onStatus() {}, onContainer() {}, onForgotten() {} },
   );
