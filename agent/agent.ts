@@ -232,7 +232,7 @@ export class Agent {
    */
   attachContainer(network: string, names: readonly string[]): Promise<ContainerNetwork> {
     if (this.#attachments !== undefined) return this.#attachments.attach(network, names);
-    const reason = this.#options.dataPlaneMissing ?? 'its engine is a simulated one';
+    const reason = this.#options.dataPlaneMissing ?? 'its engine is simulated';
     return Promise.reject(
       new ShoalError(
         'failed-precondition',

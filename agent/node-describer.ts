@@ -125,7 +125,10 @@ export class NodeDescriber {
       this.#unavailableBecause = undefined;
     } catch (error) {
       this.#unavailableBecause ??= this.#engine === undefined ? messageOf(error) : undefined;
-      this.#options.log.warn({ reason: messageOf(error) }, 'the container engine did not describe itself');
+      this.#options.log.warn(
+        { reason: messageOf(error) },
+        'could not read the container engine’s system information',
+      );
     }
   }
 

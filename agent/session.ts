@@ -288,7 +288,10 @@ export class Session {
     attempt.assignments = attempt.client.assignments(sessionId, {
       onMessage: (message) => {
         if (attempt.hasEnded || worker.apply(message)) return;
-        log.warn({ manager: attempt.client.address }, 'an assignment message is missing: asking for all');
+        log.warn(
+          { manager: attempt.client.address },
+          'an assignment message is missing: requesting all assignments',
+        );
         attempt.assignments?.cancel();
         this.#assign(attempt, sessionId);
       },

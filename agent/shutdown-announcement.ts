@@ -46,7 +46,7 @@ export async function announceEnd(
   }
   log.warn(
     { reason },
-    'the managers could not be notified that this daemon stops: they may run its tasks elsewhere',
+    'the managers could not be notified that this daemon is stopping: they may reschedule its tasks',
   );
 }
 
@@ -56,6 +56,6 @@ export async function announceLeave(session: Pick<Session, 'established'>, log: 
   try {
     await established?.client.announceEnd?.(established.sessionId, true, announceTimeoutMs, true);
   } catch (error) {
-    log.info({ reason: messageOf(error) }, 'the managers could not be notified that this node leaves');
+    log.info({ reason: messageOf(error) }, 'the managers could not be notified that this node is leaving');
   }
 }

@@ -124,7 +124,7 @@ export class DockerSocket {
     const services = [...new Set(this.#users.values())].sort();
     this.#options.log.error(
       { services },
-      'shoal-relay has ended: running tasks of these services can no longer use the Docker socket that they mount; replace them with "shoal service update --force NAME"',
+      'shoal-relay has exited: running tasks of these services can no longer use the Docker socket that they mount; replace them with "shoal service update --force NAME"',
     );
   }
 
@@ -156,7 +156,7 @@ export class DockerSocket {
       reason = messageOf(error);
     });
     child.on('exit', (code, signal) => {
-      reason ??= `it ended at once (${signal ?? `exit ${code}`})`;
+      reason ??= `it exited immediately (${signal ?? `exit ${code}`})`;
     });
     const untilMs = clock.monotonicMs() + startTimeoutMs;
     for (;;) {

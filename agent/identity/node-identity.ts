@@ -233,7 +233,7 @@ export class AgentIdentity {
     if (role !== 'manager' || notBeforeMs <= clock.now() || !issueToSelf) return renewed;
     log.warn(
       { begins: new Date(notBeforeMs).toISOString() },
-      "this manager's clock is behind that of another one, which issued its certificate: set the correct time on both (timedatectl)",
+      "this manager's clock is behind the clock of the manager that issued its certificate: set the correct time on both (timedatectl)",
     );
     return (await issueToSelf()) ?? renewed;
   }

@@ -138,7 +138,7 @@ export class Cleaner {
       return true;
     } catch (error) {
       if (isShoalError(error, 'unavailable')) throw error;
-      log.warn({ what: name, reason: messageOf(error) }, 'the engine refused a removal of the cleanup');
+      log.warn({ what: name, reason: messageOf(error) }, 'the engine refused a removal during the cleanup');
       return false;
     }
   }
@@ -147,7 +147,7 @@ export class Cleaner {
   async #record(unused: readonly StoredImage[]): Promise<void> {
     const { file, clock, log } = this.#options;
     const warn = (error: unknown) =>
-      void log.warn({ file, reason: messageOf(error) }, 'the ages of unused images could not be kept');
+      void log.warn({ file, reason: messageOf(error) }, 'the ages of unused images could not be saved');
     if (!this.#unusedSince) {
       const consequence = 'the ages of unused images are counted from now';
       const saved = await readRebuildableJsonFile<{ format: number; since: UnusedSince }>(

@@ -128,7 +128,7 @@ function limitsOf({ lacksBridgeFilter, tcpTimeouts }: KernelRules): string | und
     // Answers between two ports of a bridge would pass no rules, so connections must go through the host.
     ...(lacksBridgeFilter
       ? [
-          'the kernel lacks br_netfilter (try "modprobe br_netfilter"): behind virtual addresses tasks see the address of the node that a connection comes from, not the client\'s',
+          'the kernel lacks br_netfilter (try "modprobe br_netfilter"): tasks behind a virtual address see the source node\'s address, not the client\'s',
         ]
       : []),
     ...(tcpTimeouts === undefined

@@ -454,7 +454,7 @@ export class DataPlane {
     const { clock, log } = this.#options;
     const reasons = problems.map(({ message }) => message);
     if (reasons.length > 0 && reasons.join() !== this.#problems.map(({ message }) => message).join()) {
-      log.warn({ reasons }, 'the data plane could not be brought to the desired state; it is retried');
+      log.warn({ reasons }, 'the data plane could not be brought to the desired state; trying again');
     }
     this.#problems = withDurations(problems, this.#problems, clock.monotonicMs());
     this.#hasReconciled = true;

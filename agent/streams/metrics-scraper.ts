@@ -19,13 +19,13 @@ export function httpScrape(clock: Clock): Scrape {
         reject(new ShoalError('unavailable', `${url}: ${reason}`));
       };
       const request = get({ host, port, path, agent: false }, (response) => {
-        if (response.statusCode !== 200) return fail(`it answers status ${response.statusCode}`);
+        if (response.statusCode !== 200) return fail(`it responds with status ${response.statusCode}`);
         const chunks: Buffer[] = [];
         let bytes = 0;
         response.on('data', (chunk: Buffer) => {
           chunks.push(chunk);
           bytes += chunk.length;
-          if (bytes > maxBytes) fail(`it answers more than ${maxBytes} bytes`);
+          if (bytes > maxBytes) fail(`its response is larger than ${maxBytes} bytes`);
         });
         response.on('error', (error) => fail(error.message));
         response.on('end', () => {

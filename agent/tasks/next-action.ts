@@ -63,7 +63,7 @@ function towardsGone(container: ContainerView): Action {
 }
 
 const isolatedReason =
-  'the node had lost its managers: stopped, so that it never runs twice (shoal.partition.stop-on-isolation)';
+  'the node had lost its managers: stopped to prevent a duplicate task (shoal.partition.stop-on-isolation)';
 
 function towardsShutdown(status: AgentStatus, container: ContainerView, err?: string): Action {
   if (isTerminal(status.state)) return stopLeftover(container);
@@ -115,7 +115,7 @@ function whileRunning(status: AgentStatus, container: ContainerView): Action {
   if (typeof container !== 'object') return container === 'unknown' ? rest : containerRemoved(status);
   // A server exits with 0 when its engine or host shuts down. It must be replaced under the policy on-failure too.
   if (container.health === 'ended' && container.exitCode === 0) {
-    const err = 'task: exit (0): its container was stopped, or its program ended';
+    const err = 'task: exit (0): its container was stopped, or its program exited';
     return { kind: 'advance', state: 'failed', message: 'started', err };
   }
   if (container.phase !== 'running') return ended(container);

@@ -120,7 +120,7 @@ function ownership(
   const number = (text: string | undefined): number => {
     const value = Number(text || 0);
     if (Number.isInteger(value) && value >= 0) return value;
-    throw new ShoalError('invalid-argument', `"${text}" is no user or group id: give a number`);
+    throw new ShoalError('invalid-argument', `"${text}" is not a user or group ID: use a number`);
   };
   return { uid: number(file?.uid), gid: number(file?.gid), mode: (file?.mode ?? defaultMode) & 0o7777 };
 }

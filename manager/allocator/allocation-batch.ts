@@ -371,5 +371,5 @@ function describeNoSubnet(network: Network, view: View): string {
   }
   const cluster = view.cluster();
   const pools = cluster?.DefaultAddrPool?.join(', ') || 'the default pool';
-  return `network ${network.Spec.Name} has no subnet: none of size /${cluster?.SubnetSize || 24} is left in ${pools}: remove networks that nothing uses, or give this one a subnet of its own`;
+  return `network ${network.Spec.Name} has no subnet: none of size /${cluster?.SubnetSize || 24} is left in ${pools}: remove networks that nothing uses, or set its subnet with --subnet`;
 }

@@ -31,7 +31,7 @@ export interface ConsistencyReport {
 export async function checkConsistency(view: View, now: number, random: Random): Promise<ConsistencyReport> {
   const cluster = view.cluster();
   const faults = [
-    ...(cluster ? await clusterFaults(cluster, now, random) : ['it holds no cluster']),
+    ...(cluster ? await clusterFaults(cluster, now, random) : ['it contains no cluster']),
     ...serviceFaults(view),
     ...taskFaults(view),
   ];
@@ -54,9 +54,12 @@ async function clusterFaults(cluster: Cluster, now: number, random: Random): Pro
   const root = cluster.TLSInfo.TrustRoot;
   for (const [role, token] of Object.entries(cluster.JoinTokens)) {
     try {
-      if (parseJoinToken(token).rootDigest !== rootDigestOf(root)) throw new Error('it is another root’s');
+      if (parseJoinToken(token).rootDigest !== rootDigestOf(root))
+        throw new Error('it belongs to another root certificate');
     } catch (error) {
-      faults.push(`the ${role} join token is not of the cluster's root certificate: ${messageOf(error)}`);
+      faults.push(
+        `the ${role} join token does not match the cluster's root certificate: ${messageOf(error)}`,
+      );
     }
   }
   try {
@@ -65,9 +68,10 @@ async function clusterFaults(cluster: Cluster, now: number, random: Random): Pro
       { nodeId: 'rehearsal' as NodeId, role: 'manager' },
       { now, random },
     );
-    if (!leadsToRoots(issued.identity.certificatePem, root)) throw new Error('it is not the root’s');
+    if (!leadsToRoots(issued.identity.certificatePem, root))
+      throw new Error('it does not belong to the root certificate');
   } catch (error) {
-    faults.push(`the CA's key signs nothing that the nodes trust: ${messageOf(error)}`);
+    faults.push(`the CA's key cannot sign certificates that the nodes trust: ${messageOf(error)}`);
   }
   return faults;
 }
@@ -75,7 +79,9 @@ async function clusterFaults(cluster: Cluster, now: number, random: Random): Pro
 function serviceFaults(view: View): string[] {
   return view.list('service').flatMap(({ Spec }) => {
     const missing = firstMissing(view, referencesOf(Spec));
-    return missing ? [`service ${Spec.Name} uses ${missing.kind} ${missing.name}, which is not in it`] : [];
+    return missing
+      ? [`service ${Spec.Name} uses ${missing.kind} ${missing.name}, which is not in the backup`]
+      : [];
   });
 }
 
@@ -83,10 +89,10 @@ function taskFaults(view: View): string[] {
   return view.list('task').flatMap((task) => {
     if (task.DesiredState !== 'running' || isTerminal(task.Status.State)) return [];
     if (view.get('service', task.ServiceID) && !view.get('revision', task.RevisionID)) {
-      return [`task ${task.ID} is of revision ${task.RevisionID}, which is not in it`];
+      return [`task ${task.ID} uses revision ${task.RevisionID}, which is not in the backup`];
     }
     return task.NodeID !== undefined && !view.get('node', task.NodeID)
-      ? [`task ${task.ID} runs on node ${task.NodeID}, which is not in it`]
+      ? [`task ${task.ID} runs on node ${task.NodeID}, which is not in the backup`]
       : [];
   });
 }

@@ -61,7 +61,7 @@ export async function planRestore(backup: Backup, options: RestoreOptions): Prom
   const store = new Store();
   store.restore(facts.index, state);
   const cluster = store.cluster();
-  if (!cluster) throw new ShoalError('corrupted', 'the backup holds no cluster: take another one');
+  if (!cluster) throw new ShoalError('corrupted', 'the backup contains no cluster: use another backup');
   const nodeId = newId<NodeId>(random);
   const { identity, requestPem } = await issueLocally(cluster, { nodeId, role: 'manager' }, { now, random });
   const node = newNode({

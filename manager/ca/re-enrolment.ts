@@ -82,9 +82,9 @@ export function authorizeReEnrolment(
 ): void {
   const certificate = reader.read(request.certificatePem);
   if (certificate.clusterId !== cluster.ID || certificate.nodeId !== node.ID)
-    throw refused(node, 'it is not of this cluster');
+    throw refused(node, 'it belongs to another cluster');
   if (!isKnown(cluster, node, request.certificatePem, reader))
-    throw refused(node, 'it is not the last one that this cluster gave it');
+    throw refused(node, 'it is not the latest certificate issued to the node');
   if (!reader.isSigned(request)) throw refused(node, 'the request is not signed with its key');
   const withinMs = readReturnWithinMs(cluster.Spec.Labels);
   const endMs = expiryOf(certificate, cluster, node, now);
@@ -108,7 +108,7 @@ function requireValidClock(node: ClusterNode, now: number): void {
   const [says, recorded] = [new Date(now).toISOString(), new Date(after).toISOString()];
   throw new ShoalError(
     'unavailable',
-    `this manager's clock says ${says}, but the cluster's record already has ${recorded}, so it can't judge when the certificate of node ${node.ID} expired: set this manager's clock right (timedatectl). If it is the record that is wrong, and the node really was away for so long, ${joinAgain}`,
+    `this manager's clock says ${says}, but the cluster's record already has ${recorded}, so it can't judge when the certificate of node ${node.ID} expired: correct this manager's clock (timedatectl). If the record is wrong and the node really was offline that long, ${joinAgain}`,
   );
 }
 

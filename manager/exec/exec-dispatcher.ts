@@ -59,7 +59,7 @@ export class ExecDispatcher {
     if (node.Description.Engine.Labels[engineIdLabel] === undefined)
       return new ShoalError(
         'not-supported',
-        `node ${name} is a stock Docker Engine, whose agent runs no commands for managers: use docker exec on that node`,
+        `node ${name} is a stock Docker Engine, which does not support task exec: use docker exec on that node`,
       );
     if (node.Status.State !== 'ready')
       return new ShoalError(

@@ -121,7 +121,7 @@ export class ExecSessions implements TaskExec {
   async start(id: string, output: ExecOutput, options: { readonly detach: boolean }): Promise<ExecHandle> {
     const entry = this.#get(id);
     if (entry.state !== 'made' || entry.agent === undefined)
-      throw new ShoalError('conflict', `exec ${id} has been started before`);
+      throw new ShoalError('conflict', `exec ${id} has already been started`);
     entry.timer?.cancel();
     entry.state = 'started';
     entry.output = output;

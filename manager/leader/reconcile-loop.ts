@@ -349,8 +349,8 @@ export class ReconcileLoop {
       error: messageOf(error),
       failures: this.#failures,
     };
-    if (isExpected) log.info(fields, 'a proposal was refused; deciding again');
-    else log.error(fields, 'a proposal failed; deciding again');
+    if (isExpected) log.info(fields, 'a proposal was refused; trying again');
+    else log.error(fields, 'a proposal failed; trying again');
     const ceilingMs = Math.min(maximumBackoffMs, firstBackoffMs * 2 ** Math.min(this.#failures, 10));
     await this.#pause(ceilingMs * (0.5 + random.float() / 2));
   }

@@ -265,7 +265,7 @@ export class LogBroker {
         subscription,
         nodeId,
         source,
-        `node ${name} is not available; its lines follow once it is`,
+        `node ${name} is not available; its logs will follow when it is available again`,
       );
       return;
     }

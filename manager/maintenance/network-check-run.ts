@@ -141,7 +141,7 @@ export class NetworkCheckRun {
       const endMs = this.#clock.monotonicMs() + roundMs;
       for (let at = 0; at < probes.length; at += probesAtATime) {
         if (this.#clock.monotonicMs() > endMs) {
-          this.#probeErrors.set(id, `the time ran out after ${at} of ${probes.length} networks`);
+          this.#probeErrors.set(id, `timed out after ${at} of ${probes.length} networks`);
           return;
         }
         const batch = probes.slice(at, at + probesAtATime);

@@ -60,7 +60,7 @@ export function explain(view: View, task: Task, now: number): Reason {
         : cause(delayed);
     case 'assigned':
     case 'accepted':
-      return waitingForNode(view, task, 'take the task');
+      return waitingForNode(view, task, 'accept the task');
     case 'preparing':
       return preparingReason(view, task);
     case 'ready':
@@ -104,7 +104,7 @@ function waitingForNode(view: View, task: Task, step: string): Reason {
 function endReason({ Status: { State, Err } }: Task): Reason {
   if (Err) return cause(Err);
   if (State !== 'failed' && State !== 'rejected' && State !== 'orphaned') return none;
-  return { kind: 'step', by: 'node', text: `${State}, and its node did not say why` };
+  return { kind: 'step', by: 'node', text: `${State}, and its node reported no reason` };
 }
 
 /** Like reasonOf, for lists of tasks: empty for a step that began a moment ago. */
@@ -138,7 +138,7 @@ export function explainLimit(view: View, { Spec: { Mode } }: Service): string | 
   const wanted = Replicated?.Replicas ?? ReplicatedJob?.TotalCompletions ?? 1;
   const limit = maxReplicasOf(view.cluster()?.Spec);
   if (wanted <= limit) return undefined;
-  return `it asks for ${wanted} tasks, and the cluster allows ${limit} of a service: no more are made (scale it down, or raise the limit with "shoal swarm update --max-replicas <count>")`;
+  return `it asks for ${wanted} tasks, and the cluster allows ${limit} per service: no more are created (scale it down, or raise the limit with "shoal swarm update --max-replicas <count>")`;
 }
 
 /** The same for the last task within the limit: a list of tasks has no other line for it. */
@@ -169,9 +169,9 @@ function unresponsiveNodeReason(view: View, task: Task): string | undefined {
   if (State === 'ready') return undefined;
   const since = node.Private.DownSince;
   const words = since === undefined ? '' : ` (silent since ${time(since)})`;
-  const wish = isStopRequested(task) ? 'to say that it has stopped' : 'to answer';
+  const wish = isStopRequested(task) ? 'to confirm that the task has stopped' : 'to answer';
   const state = RestartingUntil
-    ? `its daemon restarts, and its tasks stay there until ${RestartingUntil} unless its host is lost`
+    ? `its daemon is restarting, and its tasks stay there until ${RestartingUntil} unless its host is lost`
     : `it is ${State}${words}`;
   return `waiting for node ${nameOf(node)} ${wish}: ${state}`;
 }
@@ -185,7 +185,7 @@ function stoppingReason(view: View, task: Task): string {
   const graceNs = specOf(view, task)?.TaskTemplate.ContainerSpec.StopGracePeriod ?? defaultStopGraceNs;
   const why = task.Private.History?.findLast((moment) => moment.Desired === task.DesiredState)?.Text;
   const order = why ? ` (${why})` : '';
-  return `stopping${order}: waiting for it to end within its stop grace period of ${graceNs / 1e9} s${since === undefined ? '' : ` since ${time(since)}`}`;
+  return `stopping${order}: waiting for it to exit within its stop grace period of ${graceNs / 1e9} s${since === undefined ? '' : ` since ${time(since)}`}`;
 }
 
 /** Why a task with the desired state `ready` is not started yet. */
@@ -196,7 +196,7 @@ function startDelayReason(view: View, task: Task, now: number): string | undefin
     .find('task', 'slot', slotKey(task))
     .find((other) => other.ID !== task.ID && isStopping(other));
   if (before) {
-    return `waiting for task ${before.ID}, which it takes over from, to stop on node ${nodeNameOf(view, before)}`;
+    return `waiting for task ${before.ID}, which it replaces, to stop on node ${nodeNameOf(view, before)}`;
   }
   const service = view.get('service', task.ServiceID);
   if (!service) return undefined;
@@ -223,19 +223,21 @@ function drainReason(view: View, task: Task, now: number): string | undefined {
   if (next) {
     const reason = explain(view, next, now);
     const why = reason.kind === 'none' ? '' : `: ${reason.text}`;
-    return `${drained}; task ${next.ID} is to take over and is ${next.Status.State}${why}`;
+    return `${drained}; task ${next.ID} will replace this task and is ${next.Status.State}${why}`;
   }
   const { State, Message } = service.UpdateStatus ?? {};
   if (State === 'updating' || State === 'rollback_started') {
-    return `${drained}; the task leaves it with the update of its service: ${Message}`;
+    return `${drained}; the task will move with the update of its service: ${Message}`;
   }
   const failed = later.findLast(({ Status }) => Status.State === 'failed' || Status.State === 'rejected');
   if (failed) {
-    return `${drained}; task ${failed.ID} was to take over and ${failed.Status.State}: ${failed.Status.Err || 'its node did not say why'}`;
+    return `${drained}; task ${failed.ID} was meant to replace this task and ${failed.Status.State}: ${failed.Status.Err || 'its node reported no reason'}`;
   }
   const { Parallelism = 1 } = service.Spec.UpdateConfig ?? {};
   const turn =
-    Parallelism > 0 ? `its turn: ${Parallelism} of its service at a time` : 'the managers to replace it';
+    Parallelism > 0
+      ? `its turn: ${Parallelism} of the service’s tasks at a time`
+      : 'the managers to replace it';
   return `${drained}; waiting for ${turn}`;
 }
 

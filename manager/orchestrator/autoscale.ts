@@ -253,7 +253,7 @@ function advise(options: AutoscaleOptions, current: number, measured: Measured):
   if (known === 0) {
     const whose = options.source === undefined ? 'none of its tasks' : `no task of ${options.source}`;
     const why = problem || (running === 0 ? `${whose} runs` : 'its nodes have not reported yet');
-    const text = `nothing is measured: ${why}`;
+    const text = `no measurements: ${why}`;
     return { replicas: current, isUnmeasured: true, kind: `blind ${why}`, text };
   }
   const raw = options.source === undefined ? forOwnUsage(current, measured) : forSourceUsage(current, load);

@@ -51,7 +51,7 @@ async function backup(context: PortContext, key: string | undefined): Promise<As
   if (sealKey === undefined) {
     throw new ShoalError(
       'invalid-argument',
-      'a backup holds the cluster’s secrets and is sealed under a key: give one, for this cluster has no unlock key (autolock is off)',
+      'a backup contains the cluster’s secrets and must be encrypted: provide a key, because this cluster has no unlock key (autolock is off)',
     );
   }
   const head = {

@@ -32,7 +32,7 @@ export function routingMesh({ view, table, spec }: PlacementRequest): NodeFilter
       isStatic: false,
       passes: () => false,
       explain: () => [
-        `${what}, and the cluster has no ingress network: make one with "docker network create --ingress --driver overlay NAME"`,
+        `${what}, and the cluster has no ingress network: create one with "docker network create --ingress --driver overlay NAME"`,
       ],
     };
   }
@@ -108,7 +108,7 @@ export function locality({ view, table, spec }: PlacementRequest): NodeFilter | 
     });
     if (!onOtherPlane) return undefined;
     const firstNode = firstNodeOf(onOtherPlane)!;
-    return `network ${onOtherPlane.network.Spec.Name} is on ${describeDataPlane(firstNode)}, which is out of reach`;
+    return `network ${onOtherPlane.network.Spec.Name} is on ${describeDataPlane(firstNode)}, which is not reachable`;
   };
   return {
     isStatic: false,

@@ -27,5 +27,5 @@ export function hasOrHave(count: number): string {
 export function whyUnable({ Description }: ClusterNode): string {
   return Description.Engine.Labels[engineIdLabel] === undefined
     ? "Docker's own agent"
-    : "an agent of an older version, which can't: update shoald there";
+    : 'an older shoald without this feature: upgrade shoald there';
 }

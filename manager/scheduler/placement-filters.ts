@@ -116,7 +116,7 @@ function volumeNode({ view, task }: PlacementRequest): NodeFilter | undefined {
 /** Other agents don't support privileges, and would run the tasks without them. */
 function privilegedAgent({ spec }: PlacementRequest): NodeFilter | undefined {
   if (privilegesOf(spec.Labels) === undefined) return undefined;
-  return withCapability('privileges', "privileges and devices are given by Shoal's own agents");
+  return withCapability('privileges', 'privileges and devices require a node that runs shoald');
 }
 
 const architectureNames: Record<string, string> = { x86_64: 'amd64', aarch64: 'arm64', armv7l: 'arm' };
@@ -131,7 +131,7 @@ function platform({ spec }: PlacementRequest): NodeFilter | undefined {
       const present = new Set(failed.map((entry) => describePlatform(entry.node.Description.Platform)));
       const wanted = new Set(requested.map(describePlatform));
       return [
-        `unsupported platform on ${nodes(failed.length)}: ${[...wanted].join(' or ')} asked, ${[...present].join(', ')} there`,
+        `unsupported platform on ${nodes(failed.length)}: ${[...wanted].join(' or ')} requested, ${[...present].join(', ')} available`,
       ];
     },
   };
@@ -174,7 +174,7 @@ function constraints({ spec }: PlacementRequest): NodeFilter | undefined {
 
 function isolation({ spec }: PlacementRequest): NodeFilter | undefined {
   if (serviceOption(spec.Labels, 'partition.stopOnIsolation') === undefined) return undefined;
-  return withCapability('stop-on-isolation', "only Shoal's own agents stop a task when they are isolated");
+  return withCapability('stop-on-isolation', 'only nodes that run shoald stop a task when they are isolated');
 }
 
 /** A filter for a capability that not every agent has. `rule` explains it. */

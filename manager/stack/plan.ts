@@ -303,7 +303,7 @@ class Plan {
         kind === 'service'
           ? 'remove it, or choose another name'
           : 'choose another name, or declare it external';
-      this.#problem('already-exists', kind, name, `${kind} ${name} exists already and ${whose}: ${hint}`);
+      this.#problem('already-exists', kind, name, `${kind} ${name} already exists and ${whose}: ${hint}`);
     }
     return found;
   }
@@ -315,7 +315,7 @@ class Plan {
   ): boolean {
     const kindOf = ({ Driver, Templating }: SecretSpec) => ({ Driver, Templating });
     if (!sameValue(kindOf(existing.Spec), kindOf(spec))) {
-      const message = `${kind} ${spec.Name} has another driver than before, which can't be changed; give it another name (name: ${spec.Name}_2), or remove it first`;
+      const message = `${kind} ${spec.Name} has a different driver, and the driver can't be changed; give it another name (name: ${spec.Name}_2), or remove it first`;
       this.#problem('invalid-argument', kind, spec.Name, message);
       return true;
     }

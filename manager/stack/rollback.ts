@@ -46,7 +46,7 @@ export function rollBackStack(
     const known = deploymentsOf(stack).map((one) => one.Number);
     throw new ShoalError(
       'not-found',
-      `stack ${name} has no deployment ${to}; stored are ${known.join(', ') || 'none'}`,
+      `stack ${name} has no deployment ${to}; available deployments: ${known.join(', ') || 'none'}`,
     );
   }
   const author = { by: options.by, what: `stack rollback to ${to}` };

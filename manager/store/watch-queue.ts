@@ -64,5 +64,5 @@ export function watchOf(
 }
 
 function overrunMessage(limit: number): string {
-  return `this watch fell more than ${limit} changes behind and was ended; list again and watch from there`;
+  return `this watch fell more than ${limit} changes behind and was closed; list again and watch from there`;
 }

@@ -179,6 +179,6 @@ function numbersOf(values: Readonly<Record<string, unknown>>): Record<string, nu
 export function usageNeedsLeader(): ShoalError {
   return new ShoalError(
     'not-leader',
-    'agents report resource usage to the leader, which this manager is not',
+    'agents report resource usage to the leader, and this manager is not the leader',
   );
 }

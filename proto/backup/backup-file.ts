@@ -139,7 +139,7 @@ export async function openBackup(file: Uint8Array, key: string): Promise<Backup>
   if (expected.length !== check.length || !timingSafeEqual(expected, check)) {
     throw new ShoalError(
       'permission-denied',
-      `this key does not open the backup: ${whichKey(written)}. If it is that key, the file was damaged at its head`,
+      `this key does not open the backup: ${whichKey(written)}. If you used that key, the file's header is damaged`,
     );
   }
   try {
@@ -155,7 +155,7 @@ export async function openBackup(file: Uint8Array, key: string): Promise<Backup>
   } catch (cause) {
     throw new ShoalError(
       'corrupted',
-      `the backup is damaged (${bytes.length} bytes, ${messageOf(cause)}): some of it was changed or cut off after it was written; take another one`,
+      `the backup is damaged (${bytes.length} bytes, ${messageOf(cause)}): it was modified or truncated after it was written; use another backup`,
       { cause },
     );
   }
@@ -164,8 +164,8 @@ export async function openBackup(file: Uint8Array, key: string): Promise<Backup>
 /** Describes the key that opens a backup, for users who have to enter it. */
 export function whichKey({ sealedUnder, createdAt }: BackupHead): string {
   return sealedUnder === 'unlock-key'
-    ? `it is sealed under the unlock key that the cluster had on ${createdAt} (SWMKEY-1-…)`
-    : `it is sealed under the key that was given or printed when it was made on ${createdAt}`;
+    ? `it is encrypted with the unlock key that the cluster had on ${createdAt} (SWMKEY-1-…)`
+    : `it is encrypted with the key that was given or printed when it was made on ${createdAt}`;
 }
 
 function parseFile(file: Uint8Array): { bytes: Buffer; written: WrittenHead; headEnd: number } {
@@ -182,7 +182,7 @@ function parseFile(file: Uint8Array): { bytes: Buffer; written: WrittenHead; hea
     if (isShoalError(cause)) throw cause;
     throw new ShoalError(
       'corrupted',
-      `the backup is damaged at its head: ${messageOf(cause)}; take another one`,
+      `the backup's header is damaged: ${messageOf(cause)}; use another backup`,
       { cause },
     );
   }
@@ -191,7 +191,7 @@ function parseFile(file: Uint8Array): { bytes: Buffer; written: WrittenHead; hea
 /** The head is only authenticated once the key is known, so a damaged one may contain anything. */
 function readHead(text: string): WrittenHead {
   const read: unknown = JSON.parse(text);
-  if (typeof read !== 'object' || read === null) throw new Error('it is no object');
+  if (typeof read !== 'object' || read === null) throw new Error('it is not a JSON object');
   const head = read as Readonly<Record<string, unknown>>;
   const textOf = (name: keyof WrittenHead): string => {
     const value = head[name];

@@ -27,10 +27,7 @@ export function privilegeLabels(scope: Scope, path: Path, service: ComposeServic
     if (value === undefined || value === false || (Array.isArray(value) && value.length === 0)) continue;
     const label = optionLabel(optionByKey[key]);
     if (service.deploy?.labels?.[label] !== undefined) {
-      scope.error(
-        [...path, key],
-        `says the same as the label ${label} under deploy.labels: keep one of the two`,
-      );
+      scope.error([...path, key], `duplicates the label ${label} under deploy.labels: keep one of the two`);
     }
     labels[label] = Array.isArray(value) ? value.join(',') : String(value);
   }

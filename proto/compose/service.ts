@@ -33,7 +33,7 @@ export function serviceSpecOf(scope: Scope, key: string, service: ComposeService
   for (const ignored of ignoredServiceKeys) {
     if (service[ignored] !== undefined) scope.warn([...path, ignored], ignoredMessage(ignored));
   }
-  if (!service.image) scope.error(path, `no image: a stack does not build, name one under ${key}.image`);
+  if (!service.image) scope.error(path, `no image: a stack does not build images, so set ${key}.image`);
   const task = present<TaskSpec>({
     ContainerSpec: containerOf(scope, path, service),
     Resources: resourcesOf(scope, deployPath, deploy),
@@ -73,7 +73,7 @@ function dependencyLabel(scope: Scope, path: Path, service: ComposeService): Rec
   if (entries.length === 0) return {};
   const label = optionLabel('dependsOn');
   if (service.deploy?.labels?.[label] !== undefined) {
-    scope.error(at, `says the same as the label ${label} under deploy.labels: keep one of the two`);
+    scope.error(at, `duplicates the label ${label} under deploy.labels: keep one of the two`);
   }
   const dependencies = entries.flatMap(([name, { condition = 'service_started', required, restart }]) => {
     const known = dependencyConditions.find((one) => one === condition);
@@ -245,7 +245,7 @@ function healthOf(scope: Scope, path: Path, health: ComposeService['healthcheck'
     scope.given([...path, field], health[field], parseDuration);
   const Test = typeof health.test === 'string' ? ['CMD-SHELL', health.test] : some(health.test);
   if (Test && !['NONE', 'CMD', 'CMD-SHELL'].includes(Test[0]!)) {
-    scope.warn([...path, 'test'], 'never run: as a list it must begin with NONE, CMD or CMD-SHELL');
+    scope.warn([...path, 'test'], 'never runs: a list must begin with NONE, CMD or CMD-SHELL');
   }
   return present<HealthConfig>({
     Test,
@@ -348,7 +348,7 @@ function mountOf(scope: Scope, path: Path, mount: ComposeMount): Mount {
   if (mount.bind?.selinux) scope.warn([...path, 'bind', 'selinux'], ignoredOptions([mount.bind.selinux]));
   const common = { Target: mount.target, ReadOnly: mount.read_only, Consistency: mount.consistency };
   const misplaced = (['bind', 'volume', 'tmpfs'] as const).find((part) => part !== mount.type && mount[part]);
-  if (misplaced) scope.error([...path, misplaced], `does not go with a mount of type ${mount.type}`);
+  if (misplaced) scope.error([...path, misplaced], `cannot be used with a mount of type ${mount.type}`);
   switch (mount.type) {
     case 'bind':
       return present<Mount>({

@@ -67,7 +67,7 @@ const maximumParsedDepth = 4 * maximumDepth;
 
 /** The compiled stack has to fit into a request to the managers' API, whose limit is lower. */
 const maximumBytes = 8 * 2 ** 20;
-const tooLarge = 'is larger than 8 MiB: keep long values in files of their own (env_file, configs, secrets)';
+const tooLarge = 'is larger than 8 MiB: keep long values in separate files (env_file, configs, secrets)';
 
 /** No compose file has this many nodes. The limit stops aliases that refer to aliases, and so on. */
 const maximumNodes = 200_000;
@@ -202,7 +202,7 @@ class TreeReader {
     this.#problems.error(
       at,
       path,
-      `the alias *${alias.source} ${target ? 'contains itself' : 'refers to no anchor'}`,
+      `the alias *${alias.source} ${target ? 'contains itself' : 'refers to an undefined anchor'}`,
     );
     return { kind: 'scalar', at, value: null };
   }
@@ -273,7 +273,7 @@ class TreeReader {
       return value;
     }
     for (const name of result.unset) {
-      this.#problems.warn(at, path, `the ${name} variable is not set: taken as a blank string`);
+      this.#problems.warn(at, path, `the ${name} variable is not set: defaulting to a blank string`);
     }
     return result.text;
   }

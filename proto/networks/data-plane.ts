@@ -70,7 +70,7 @@ export function whyNotQueryable(node: ClusterNode): string {
     case 'local':
       return 'it has no networks between hosts';
     default:
-      return 'its agent does not listen to the leader at present';
+      return 'its agent is not connected to the leader';
   }
 }
 

@@ -30,7 +30,10 @@ export function parseConstraints(expressions: readonly string[] | undefined): Co
 function parseConstraint(expression: string): Constraint {
   const operator = operators.find((candidate) => expression.includes(candidate));
   if (operator === undefined) {
-    throw invalid(expression, `it needs one operator of ${operators.join(', ')}, as in node.role==manager`);
+    throw invalid(
+      expression,
+      `it needs one of the operators ${operators.join(', ')}, as in node.role==manager`,
+    );
   }
   const at = expression.indexOf(operator);
   const key = expression.slice(0, at).trim();
@@ -58,11 +61,11 @@ export function explainConstraints(
   if (!failed) return undefined;
   const wanted = describeConstraint(failed);
   if (isAddress(failed.key)) {
-    if (parseRange(failed.value) === undefined) return `${wanted} names no address or subnet`;
+    if (parseRange(failed.value) === undefined) return `${wanted} is not an address or subnet`;
     return `${wanted}, but the node's address is "${node.Status.Addr}"`;
   }
   const actual = nodeValue(failed.key, node);
-  if (actual === undefined) return `${wanted} asks for a key that does not exist`;
+  if (actual === undefined) return `${wanted} uses an unknown key`;
   return actual === '' ? `${wanted}, but it is not set` : `${wanted}, but it is "${actual}"`;
 }
 

@@ -67,7 +67,7 @@ export function readGrants(value: string): Grant[] {
   if (unknown === undefined) return grants.filter((grant) => words.includes(grant));
   throw new ShoalError(
     'invalid-argument',
-    `Spec.Labels: ${allowLabel} must be all, none, or some of ${grants.join(', ')} with commas between, not ${JSON.stringify(value)}`,
+    `Spec.Labels: ${allowLabel} must be all, none, or some of ${grants.join(', ')} separated by commas, not ${JSON.stringify(value)}`,
   );
 }
 
@@ -81,7 +81,7 @@ export function requireGrants(cluster: SwarmSpec | undefined, labels: Labels): v
   const all = grants.filter((grant) => allowed.includes(grant) || missing.includes(grant));
   throw new ShoalError(
     'permission-denied',
-    `this cluster does not let services have ${missing.join(', ')}: they reach out of their container. To allow it: shoal swarm update --allow-privileges ${all.join(',')}`,
+    `this cluster does not let services have ${missing.join(', ')}: these privileges give access to the host. To allow it: shoal swarm update --allow-privileges ${all.join(',')}`,
   );
 }
 

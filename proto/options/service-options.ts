@@ -224,8 +224,8 @@ export function checkOptionsForMode(labels: Labels, isJob: boolean): void {
   const about = Object.keys(labels).find((label) => label.startsWith(`${optionPrefix}cron`));
   if (about === undefined) return;
   const wrong = isJob
-    ? labels[optionLabel('cron')] === undefined && 'says nothing without shoal.cron, the schedule'
-    : 'is for jobs: a service of mode replicated-job or global-job runs by a schedule';
+    ? labels[optionLabel('cron')] === undefined && 'has no effect without a schedule (shoal.cron)'
+    : 'is for jobs: only a service of mode replicated-job or global-job can have a schedule';
   if (wrong) throw new ShoalError('invalid-argument', `ServiceSpec.Labels: ${about} ${wrong}`);
 }
 
@@ -244,7 +244,7 @@ function readOption(option: keyof ServiceOptions, value: string): unknown {
 function unknownOption(label: string): ShoalError {
   return new ShoalError(
     'invalid-argument',
-    `ServiceSpec.Labels: "${label}" is no label that Shoal knows; labels that begin with "${optionPrefix}" are its own: ${[...byLabel.keys()].join(', ')}`,
+    `ServiceSpec.Labels: "${label}" is not a known label; the prefix "${optionPrefix}" is reserved for these labels: ${[...byLabel.keys()].join(', ')}`,
   );
 }
 
@@ -268,10 +268,9 @@ function parseNumber(value: string, lowest: number, highest: number): number {
   throw new BadOption(`must be a whole number from ${lowest} to ${highest}`);
 }
 
-const deviceForm =
-  'must be devices with commas between: /dev/NAME, :/dev/NAME of the container, and of rwm behind another colon';
+const deviceForm = 'must be a comma-separated list of devices: /dev/NAME[:/dev/NAME_IN_CONTAINER[:rwm]]';
 const securityForm =
-  'must be no-new-privileges, seccomp=unconfined, systempaths=unconfined, apparmor=PROFILE or label=…, with commas between (a profile of seccomp is a file: not supported)';
+  'must be no-new-privileges, seccomp=unconfined, systempaths=unconfined, apparmor=PROFILE or label=…, separated by commas (seccomp profile files are not supported)';
 
 function parseList<T>(value: string, read: (part: string) => T | undefined, form: string): T[] {
   return value.split(',').map((part) => {
@@ -299,7 +298,7 @@ function parseMetric(value: string): ServiceOptions['autoscale.metric'] {
   const name = value.startsWith('prometheus:') ? value.slice('prometheus:'.length).trim() : '';
   if (parseSelector(name)) return { kind: 'prometheus', name };
   throw new BadOption(
-    'must be cpu, memory or prometheus:NAME, the name of a metric, perhaps with labels: prometheus:jobs{queue="mail"}',
+    'must be cpu, memory or prometheus:NAME, the name of a metric, optionally with labels: prometheus:jobs{queue="mail"}',
   );
 }
 
@@ -348,7 +347,7 @@ function parseRotate(value: string): Rotation {
 }
 
 const dependencyForm =
-  'must be names of services with commas between, each with a condition behind a colon if it is not service_started (db:service_healthy,migrate:service_completed_successfully)';
+  'must be a comma-separated list of SERVICE[:CONDITION], where the default condition is service_started (db:service_healthy,migrate:service_completed_successfully)';
 const serviceName = /^[a-zA-Z0-9](?:[a-zA-Z0-9_-]*[a-zA-Z0-9])?$/;
 
 function parseDependencies(value: string): Dependency[] {

@@ -117,7 +117,7 @@ describe('identity of an agent whose certificate TLS rejects', () => {
     await new CertificateFiles(directory).write(first.identity);
     await assert.rejects((await restarted()).renew(), {
       code: 'permission-denied',
-      message: /is not the last one that this cluster gave it.*shoal swarm join/,
+      message: /is not the latest certificate issued to the node.*shoal swarm join/,
     });
     await new CertificateFiles(directory).write(third.identity);
     await (await restarted()).renew();

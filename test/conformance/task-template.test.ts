@@ -262,13 +262,18 @@ describe('conformance: every field of a task template', () => {
       'a mount of an image',
       { Mounts: [{ Type: 'image', Target: '/i' }] },
       {},
-      /"image" is none of bind, vol/,
+      /"image" is not one of bind, vol/,
     ],
     ['a cluster volume', { Mounts: [{ Type: 'cluster', Target: '/i' }] }, {}, /type cluster are not supp/],
     ['swap without a memory limit', {}, { Resources: { SwapBytes: 5 } }, /needs a memory limit/],
     ['a swappiness beyond 100', {}, { Resources: { MemorySwappiness: 101 } }, /MemorySwappiness/],
     ['an OOM score out of range', { OomScoreAdj: 1001 }, {}, /range for oom score adj is \[-1000, 1000\]/],
-    ['an unknown seccomp mode', { Privileges: { Seccomp: { Mode: 'x' } } }, {}, /Seccomp\.Mode: "x" is none/],
+    [
+      'an unknown seccomp mode',
+      { Privileges: { Seccomp: { Mode: 'x' } } },
+      {},
+      /Seccomp\.Mode: "x" is not one/,
+    ],
     ['a plugin', {}, { PluginSpec: { Name: 'p' } }, /plugins as services/],
   ];
   for (const [what, container, template, words] of refused) {

@@ -150,7 +150,7 @@ export class DnsSupervisor implements DnsResponder {
     void link.closed.then(() => {
       if (this.#link !== link || this.#isStopped) return;
       this.#link = undefined;
-      log.warn({}, 'the DNS process has ended; another one is started');
+      log.warn({}, 'the DNS process has exited; starting a new process');
       onLost();
     });
     return link;
@@ -189,7 +189,7 @@ export class DnsSupervisor implements DnsResponder {
       reason = messageOf(error);
     });
     child.on('exit', (code, signal) => {
-      reason ??= `the DNS process ended (${signal ?? `exit ${code}`})`;
+      reason ??= `the DNS process exited (${signal ?? `exit ${code}`})`;
     });
     const sinceMs = clock.monotonicMs();
     for (;;) {
@@ -245,7 +245,7 @@ class Link {
     this.closed = new Promise((resolve) => socket.once('close', () => resolve()));
     socket.on('error', () => socket.destroy());
     void this.closed.then(() => {
-      const error = new ShoalError('unavailable', 'the DNS process has ended');
+      const error = new ShoalError('unavailable', 'the DNS process has exited');
       for (const { reject } of this.#pending.values()) reject(error);
       this.#pending.clear();
     });
@@ -277,7 +277,7 @@ class Link {
    */
   ask(request: Request): Promise<readonly string[]> {
     if (this.#socket.destroyed) {
-      return Promise.reject(new ShoalError('unavailable', 'the DNS process has ended'));
+      return Promise.reject(new ShoalError('unavailable', 'the DNS process has exited'));
     }
     this.#lastId += 1;
     const id = this.#lastId;

@@ -104,7 +104,7 @@ export class HostGuard {
       if (reason === undefined) continue;
       refusals.set(network.id, reason);
       if (!this.#refusals.has(network.id))
-        this.#options.log.warn({ reason }, 'a network would harm this host');
+        this.#options.log.warn({ reason }, 'a network conflicts with the addresses or routes of this host');
     }
     const accepted = refusals.size === 0 ? networks : networks.filter(({ id }) => !refusals.has(id));
     const isSame =

@@ -96,7 +96,7 @@ export class KernelMonitor {
       const stop = kernel.follow(tool, parameters, onLine, (reason) => {
         this.#stops.delete(stop);
         if (this.#isStopped) return;
-        log.debug({ reason }, 'monitoring the kernel’s network was interrupted: it is restarted');
+        log.debug({ reason }, 'monitoring the kernel’s network was interrupted; restarting it');
         if (clock.monotonicMs() - startedAtMs > lastRetryMs) retryMs = firstRetryMs;
         const retry = clock.after(retryMs, () => {
           this.#retries.delete(retry);

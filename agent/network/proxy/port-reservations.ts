@@ -123,6 +123,6 @@ export function bindErrorMessage(
 ): string {
   const { code, message } = error as NodeJS.ErrnoException;
   return code === 'EADDRINUSE'
-    ? `port ${port.publishedPort}/${port.protocol} is held by another program on this node: end it, or publish another port`
+    ? `port ${port.publishedPort}/${port.protocol} is held by another program on this node: stop that program, or publish another port`
     : `port ${port.publishedPort}/${port.protocol} can't be opened: ${message}`;
 }

@@ -144,7 +144,7 @@ export async function attachOne(
   }
   throw new ShoalError(
     'invalid-argument',
-    `network ${name} is the cluster's, which assigns addresses itself: leave out --ip and --ip6`,
+    `network ${name} is a cluster network, where addresses are assigned automatically: remove --ip and --ip6`,
   );
 }
 

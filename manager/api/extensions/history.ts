@@ -42,7 +42,7 @@ export function historyRoutes(host: ApiHost): Router {
       const kept = revisions.map((one) => one.Number).join(', ');
       throw new ShoalError(
         'not-found',
-        `service ${service.Spec.Name} has no revision ${number}; stored are ${kept}`,
+        `service ${service.Spec.Name} has no revision ${number}; available revisions: ${kept}`,
       );
     }
     acceptServiceSpec(store, revision.Spec, service.ID);

@@ -134,12 +134,12 @@ async function traceOf(
     return { ...head, Steps, Ways: [], Outcome: 'broken' };
   };
   if (node === undefined || task.Status.State !== 'running') {
-    return broken(`the task does not run (it is ${task.Status.State}): ${reasonOf(view, task, now)}`);
+    return broken(`the task is not running (it is ${task.Status.State}): ${reasonOf(view, task, now)}`);
   }
   const addresses = (task.NetworksAttachments ?? []).map(
     ({ NetworkID, Addresses }) => [NetworkID, Addresses.map(hostOf).join(',')] as const,
   );
-  if (addresses.length === 0) return broken('the task is on no network of the cluster');
+  if (addresses.length === 0) return broken('the task is not attached to a cluster network');
   const question = { addresses: Object.fromEntries(addresses), name: to.name, ipv6: to.isIpv6 };
   const answer = await dataPlanes.ask(node.ID, { trace: question });
   const found = answer.ways ?? [];

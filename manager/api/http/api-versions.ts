@@ -82,7 +82,7 @@ function withoutLaterFields(body: unknown, fields: readonly VersionedField[], mi
     if (reduced === rest) continue;
     rest = reduced;
     ignored.push(
-      `${path.join('.')} is ignored: it came with API 1.${since}, and this request is of API 1.${minor}`,
+      `${path.join('.')} is ignored: it requires API 1.${since}, and this request uses API 1.${minor}`,
     );
   }
   return { body: rest, ignored };

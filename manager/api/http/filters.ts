@@ -73,7 +73,7 @@ function matches(filter: string, pattern: string, value: string): boolean {
     if ((error as NodeJS.ErrnoException).code !== 'ERR_SCRIPT_EXECUTION_TIMEOUT') return false;
     throw new ShoalError(
       'invalid-argument',
-      `invalid filter '${filter}': the pattern ${JSON.stringify(pattern)} takes too long: write it without repetitions inside of others`,
+      `invalid filter '${filter}': the pattern ${JSON.stringify(pattern)} takes too long: avoid nested repetitions`,
     );
   }
 }

@@ -54,8 +54,8 @@ const swarmSpec = z.strictObject({
       NodeCertExpiry: duration,
       ForceRotate: optionalCount,
       ExternalCAs: unsupported('external certificate authorities are not supported by Shoal'),
-      SigningCACert: unsupported('a certificate authority of your own is not supported by Shoal yet'),
-      SigningCAKey: unsupported('a certificate authority of your own is not supported by Shoal yet'),
+      SigningCACert: unsupported('a custom certificate authority is not supported by Shoal yet'),
+      SigningCAKey: unsupported('a custom certificate authority is not supported by Shoal yet'),
     })
     .optional(),
   TaskDefaults: z.strictObject({ LogDriver: driver }).optional(),
@@ -139,7 +139,7 @@ export interface NetworkCreateRequest {
   readonly Labels: Record<string, string>;
 }
 
-const auxiliary = unsupported('addresses to keep free are not supported by Shoal yet; give an IPRange');
+const auxiliary = unsupported('auxiliary addresses are not supported by Shoal yet; use an IPRange');
 const noConfigOnly = unsupported('configuration-only networks are not supported by Shoal');
 
 const networkCreate = z.strictObject({

@@ -89,7 +89,7 @@ export function oneOf(words: readonly string[], fallback?: string): z.ZodType<st
     .optional()
     .superRefine((word, context) => {
       if (!word || words.includes(word)) return;
-      context.addIssue({ code: 'custom', message: `"${word}" is none of ${words.join(', ')}` });
+      context.addIssue({ code: 'custom', message: `"${word}" is not one of ${words.join(', ')}` });
     })
     .transform((word) => word || fallback) as unknown as z.ZodType<string | undefined>;
 }

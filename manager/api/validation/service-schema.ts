@@ -50,7 +50,7 @@ const mount = z.strictObject({
   VolumeOptions: z
     .strictObject({ NoCopy: flag, Labels: map, Subpath: optionalText, DriverConfig: driver })
     .optional(),
-  ImageOptions: unsupported('services have no image mounts: put the files into a volume or the image'),
+  ImageOptions: unsupported('services do not support image mounts: put the files into a volume or the image'),
   TmpfsOptions: z
     .strictObject({
       SizeBytes: optionalCount,

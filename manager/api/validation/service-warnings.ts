@@ -41,6 +41,6 @@ function ignoredSwap(view: View, spec: ServiceSpec): string[] {
   if (first === undefined) return [];
   const where = tooOld.length === 1 ? first.Description.Hostname : `${tooOld.length} nodes`;
   return [
-    `SwapBytes and MemorySwappiness have no effect on ${where}: Docker's own agent there is older than release ${firstWithSwap}; update the engine or run shoald there`,
+    `SwapBytes and MemorySwappiness have no effect on ${where}: the Docker Engine there is older than version ${firstWithSwap}; update the engine or run shoald there`,
   ];
 }

@@ -36,7 +36,7 @@ const settings: readonly Setting[] = [
     read: ({ Orchestration }) => Orchestration?.TaskHistoryRetentionLimit,
     lowest: 0,
     highest: 1_000,
-    because: 'managers keep this many ended tasks of each slot in memory',
+    because: 'managers keep this many finished tasks of each slot in memory',
   },
   {
     field: 'Raft.KeepOldSnapshots',

@@ -303,7 +303,7 @@ function checkPorts(spec: ServiceSpec): void {
     if (usesProxyProtocol && isIngressPort(port) && (port.Protocol ?? 'tcp') !== 'tcp') {
       const name = `${port.PublishedPort || port.TargetPort}/${port.Protocol}`;
       throw invalid(
-        `EndpointSpec: port ${name} is published in ingress mode by a service with the label shoal.ingress=proxy-protocol, which works with TCP only, because the header precedes a connection's data. Publish it with mode=host, or in a service of its own`,
+        `EndpointSpec: port ${name} is published in ingress mode by a service with the label shoal.ingress=proxy-protocol, which works with TCP only, because the header precedes a connection's data. Publish it with mode=host, or in a separate service`,
       );
     }
     if (!port.PublishedPort) continue;

@@ -51,7 +51,7 @@ export function hostAccessOfService(spec: ServiceSpec): Need[] {
       'host-network',
       "uses the host's network",
     ),
-    ...when(port, 'host-network', `publishes port ${port?.PublishedPort}, which hosts use themselves`),
+    ...when(port, 'host-network', `publishes port ${port?.PublishedPort}, which is reserved for the hosts`),
     ...when(
       !localLogDrivers.includes(LogDriver?.Name ?? ''),
       'log-drivers',

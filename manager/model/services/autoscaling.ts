@@ -100,20 +100,20 @@ function faultOf(spec: ServiceSpec): string | undefined {
   if (!spec.Mode.Replicated && !spec.Mode.ReplicatedJob)
     return `${about} is for services of mode replicated and replicated-job: the others have a task on each node`;
   const max = serviceOption(labels, 'autoscale.max');
-  if (max === undefined) return `${about} says nothing without ${label('autoscale.max')}`;
+  if (max === undefined) return `${about} has no effect without ${label('autoscale.max')}`;
   const metric = serviceOption(labels, 'autoscale.metric');
   const source = serviceOption(labels, 'autoscale.source');
   const min = serviceOption(labels, 'autoscale.min');
   if (min > max) return `${label('autoscale.min')} (${min}) is above ${label('autoscale.max')} (${max})`;
   if (min === 0 && source === undefined)
-    return `${label('autoscale.min')}=0 needs ${label('autoscale.source')}, another service whose tasks are measured: without tasks of its own nothing would bring it back`;
+    return `${label('autoscale.min')}=0 needs ${label('autoscale.source')}, another service whose tasks are measured: with no tasks to measure, the service could never scale up again`;
   return metric.kind === 'prometheus' ? metricFault(labels) : usageFault(spec, metric.kind);
 }
 
 function metricFault(labels: Labels): string | undefined {
   const target = serviceOption(labels, 'autoscale.target');
   if (target?.kind !== 'amount')
-    return `${optionLabel('autoscale.target')} must say how much of the metric is for one task, as a number above 0`;
+    return `${optionLabel('autoscale.target')} must be the metric's target value per task, as a number above 0`;
   if (serviceOption(labels, 'autoscale.port') === undefined)
     return `${optionLabel('autoscale.metric')} needs ${optionLabel('autoscale.port')}, the port at which its tasks serve it`;
   return undefined;
@@ -132,7 +132,7 @@ function usageFault(spec: ServiceSpec, kind: 'cpu' | 'memory'): string | undefin
     return `${optionLabel('autoscale.target')} of memory must be a percentage or a size, such as 80% or 200m`;
   const { Limits, Reservations } = spec.TaskTemplate.Resources ?? {};
   if (kind === 'memory' && target.kind === 'percent' && !(Reservations?.MemoryBytes || Limits?.MemoryBytes))
-    return `${optionLabel('autoscale.target')} is a percentage of the memory that a task reserves, else of its limit, and the service has neither: set one, or give a size such as 200m`;
+    return `${optionLabel('autoscale.target')} is a percentage of the memory that a task reserves, or of its limit, and the service has neither: set one, or give a size such as 200m`;
   return undefined;
 }
 

@@ -136,7 +136,7 @@ function requireNewest(kind: DataKind, { Spec: { Name } }: DataObject): void {
   if (withoutNumber(Name) === Name) return;
   throw new ShoalError(
     'failed-precondition',
-    `${Name} is an earlier version of the ${kind} ${withoutNumber(Name)}: give that name`,
+    `${Name} is an earlier version of the ${kind} ${withoutNumber(Name)}: use that name`,
   );
 }
 

@@ -98,7 +98,7 @@ function unmetReason(
         isMet(task) && isStatusValid(view, task) && !isDirty(task) && willStay(task);
       if (tasks.some(counts)) return undefined;
       if (service.Spec.Mode.Replicated?.Replicas === 0) return 'it has 0 replicas';
-      const what = condition === 'service_started' ? 'has started' : 'runs and is healthy';
+      const what = condition === 'service_started' ? 'has started' : 'is running and healthy';
       const which = { start: 'tasks', update: 'updated tasks', move: 'tasks on nodes that are not drained' };
       return `none of its ${which[occasion]} ${what}${lastError(tasks)}`;
     }
@@ -204,5 +204,5 @@ export function dependencyCycle(view: View, specs: readonly ServiceSpec[]): stri
 
 /** The error message for a cycle. */
 export function describeCycle(cycle: readonly string[]): string {
-  return `services depend on each other in a circle, none of them would ever start: ${cycle.join(' → ')}`;
+  return `services have a dependency cycle, so none of them would ever start: ${cycle.join(' → ')}`;
 }

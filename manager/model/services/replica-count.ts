@@ -55,7 +55,7 @@ export function scaleFault(
   for (const [name, count] of Object.entries(numbersOf(spec))) {
     if (count <= Math.max(limit, had?.[name] ?? 0)) continue;
     const what = name === 'replicas' ? `${count} replicas` : `a ${name} of ${count}`;
-    return `service ${spec.Name} asks for ${what}, and the cluster allows ${limit} replicas of a service: ask for fewer, or raise the limit with "shoal swarm update --max-replicas <count>" (${highestMaxReplicas} at most)`;
+    return `service ${spec.Name} asks for ${what}, and the cluster allows ${limit} replicas of a service: use fewer replicas, or raise the limit with "shoal swarm update --max-replicas <count>" (${highestMaxReplicas} at most)`;
   }
   return undefined;
 }

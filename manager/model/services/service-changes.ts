@@ -211,7 +211,7 @@ function targetOf(view: View, service: Service, update: ServiceUpdate, newId: Ne
     if (revision?.ServiceID !== service.ID) {
       throw new ShoalError(
         'not-found',
-        `service ${service.Spec.Name} has no revision ${update.rollbackTo}: it was never one of its, or is no longer kept`,
+        `service ${service.Spec.Name} has no revision ${update.rollbackTo}: it never existed, or is no longer kept`,
       );
     }
     return { revision, changes: [] };

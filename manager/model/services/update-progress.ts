@@ -53,17 +53,17 @@ export function explainUpdate(view: View, service: Service, now: number): Reason
   const outdated = active.filter(isDirty);
   // A replacement that is about to start is in the same slot, and no additional task.
   const slots = new Set(active.map(slotKey)).size;
-  const far = `${slots - new Set(outdated.map(slotKey)).size} of ${slots} tasks are of the revision that is rolled out`;
+  const far = `${slots - new Set(outdated.map(slotKey)).size} of ${slots} tasks updated`;
   const waiting = [...current, ...outdated].find((task) => task.Status.State !== 'running');
   if (waiting) return cause(`${far}; task ${waiting.ID}: ${reasonOf(view, waiting, now)}`);
   const { delayMs, monitorMs } = updateTimes(service);
   const settled = tasks.filter((task) => isAttempt(service, task)).flatMap((task) => settledAtMs(task) ?? []);
   const lastMs = settled.reduce((last, at) => Math.max(last, at), 0);
   if (outdated.length > 0 && lastMs + delayMs > now)
-    return cause(`${far}; the next after the update's delay, at ${time(lastMs + delayMs)}`);
+    return cause(`${far}; the next task follows after the update delay, at ${time(lastMs + delayMs)}`);
   if (outdated.length === 0 && lastMs + monitorMs > now)
-    return cause(`${far}; watched for failures until ${time(lastMs + monitorMs)}`);
-  return { kind: 'step', by: 'managers', text: `${far}; waiting for the managers to go on` };
+    return cause(`${far}; monitoring for failures until ${time(lastMs + monitorMs)}`);
+  return { kind: 'step', by: 'managers', text: `${far}; waiting for the managers to continue` };
 }
 
 function time(atMs: number): string {

@@ -110,11 +110,11 @@ function explainWait(context: ServiceContext, task: Task, node: ClusterNode, unt
     if (waitMs === repeatedLossMs(context, task)) {
       return `: the task replaced a lost one and had not started; it is replaced in turn ${formatDurationMs(waitMs)} after the loss unless the node comes back`;
     }
-    return `: replaced ${formatDurationMs(waitMs)} after its loss, as the service asks`;
+    return `: replaced ${formatDurationMs(waitMs)} after its loss, as configured for the service`;
   }
   const isAsked = !Number.isFinite(serviceOption(context.service.Spec.Labels, 'partition').afterMs);
   return isAsked
-    ? ': not replaced, as the service asks (shoal.partition=never)'
+    ? ': not replaced, as configured for the service (shoal.partition=never)'
     : ', and its engine did not respond: the task may still run there, and is replaced only when the node is back or removed (node rm --force)';
 }
 

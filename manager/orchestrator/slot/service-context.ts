@@ -163,7 +163,7 @@ export function volumeNodeOf(
 /** As stopTask, but has no effect when the replacement has stopped serving before this is committed. */
 export function stopForServing(context: ServiceContext, task: Task, successor: Task): Change {
   return {
-    ...stopTask(context, task, `task ${successor.ID} serves in its place`),
+    ...stopTask(context, task, `task ${successor.ID} has replaced it`),
     whileServes: successor.ID,
   } as Change;
 }

@@ -144,7 +144,7 @@ function propose(core: CoreState, proposals: readonly Proposal[]): void {
     throw new ProposalDropped('removed', 'this manager is no longer a member of the group it leads');
   }
   if (core.leadTransferee !== 0) {
-    throw new ProposalDropped('transferring', 'leadership is being handed over; try again');
+    throw new ProposalDropped('transferring', 'leadership is being transferred; try again');
   }
   const pendingConfIndex = core.pendingConfIndex;
   const checked = proposals.map((proposal, position) => screened(core, proposal, position));

@@ -119,7 +119,7 @@ class Replay {
   segment(number: number, previousBytes: number, records: ReturnType<typeof readSegment>['records']): void {
     const previous = this.segments.at(-1);
     const [first, ...rest] = records;
-    if (first?.kind !== 'head') throw damaged(number, 0, 'it does not begin with a segment head');
+    if (first?.kind !== 'head') throw damaged(number, 0, 'it does not begin with a segment header');
     if (previous === undefined) {
       this.hardState = first.head.hardState;
       this.marks = [...first.head.marks];
@@ -136,7 +136,7 @@ class Replay {
     this.head = first.head;
     this.segments.push({ number, lastIndex: 0 });
     for (const record of rest) {
-      if (record.kind !== 'batch') throw damaged(number, 0, 'it holds a second segment head');
+      if (record.kind !== 'batch') throw damaged(number, 0, 'it holds a second segment header');
       this.#batch(number, record.batch);
     }
   }

@@ -29,7 +29,7 @@ export function overdueError(view: QuorumView, leader: Member | undefined, timeo
   if (leader === undefined || reachable < quorumOf(voters.length)) return noQuorumError(view);
   return new ShoalError(
     'timeout',
-    `the managers did not answer within ${timeoutMs / 1000} s, though a majority is reachable (leader ${leader.address}): they are overloaded, or just electing; try again`,
+    `the managers did not answer within ${timeoutMs / 1000} s, though a majority is reachable (leader ${leader.address}): they are overloaded, or are electing a leader; try again`,
   );
 }
 
@@ -39,7 +39,7 @@ function noQuorumError(view: QuorumView): ShoalError {
   if (voters.length === 0) {
     return new ShoalError(
       'no-quorum',
-      'no leader among the managers: this manager has not been let into the cluster yet',
+      'no leader among the managers: this manager has not been added to the cluster yet',
     );
   }
   const missing = voters.filter((raftId) => !isReachable(view, raftId));
@@ -77,7 +77,7 @@ function recoverySteps({ isAutolocked }: QuorumView, missing: number, lacking: n
     : `start ${what} again`;
   const lost = missing === 1 ? 'it is' : 'they are';
   // An unreachable manager that is running would continue as a second cluster.
-  return `: ${start}. First run "shoal info" on ${missing === 1 ? 'its host' : 'their hosts'}: a manager that answers there is alive, and its connection to this one is to be repaired (network, firewall, version of shoald). Only if ${lost} lost for good, go on with this one alone by "shoal swarm init --force-new-cluster"`;
+  return `: ${start}. First run "shoal info" on ${missing === 1 ? 'its host' : 'their hosts'}: a manager that answers there is alive, so repair its connection to this manager (network, firewall, version of shoald). Only if ${lost} permanently lost, continue with this manager alone by running "shoal swarm init --force-new-cluster"`;
 }
 
 /** Throws 'failed-precondition' when the group would have no reachable quorum without `removed`. */
@@ -89,7 +89,7 @@ export function refuseQuorumLoss(view: QuorumView, removed: MemberId): void {
   if (remaining.length === 0) {
     throw new ShoalError(
       'failed-precondition',
-      `manager ${name} is the last one: without it the cluster's state would be lost; to take the cluster down, let this node leave with --force`,
+      `manager ${name} is the last one: without it the cluster's state would be lost; to remove the cluster, run "shoal swarm leave --force" on that node`,
     );
   }
   const reachable = remaining.filter((raftId) => isReachable(view, raftId)).length;

@@ -32,5 +32,5 @@ function spaceFaultOf(text: string): string | undefined {
   const space = /[\u00a0\u2000-\u200b\u202f\u3000\ufeff]/.exec(text)?.[0];
   if (space === undefined) return undefined;
   const code = space.codePointAt(0)!.toString(16).toUpperCase().padStart(4, '0');
-  return `the line has a special space (U+${code}), as web pages do: type a normal one`;
+  return `the line has a special space (U+${code}), often copied from a web page: replace it with a normal space`;
 }

@@ -111,7 +111,7 @@ describe('the relay of the Docker socket', function () {
     const [response] = (await once(request, 'response')) as [http.IncomingMessage];
     assert.equal(response.statusCode, 503);
     const { message } = JSON.parse((await all(response)).toString()) as { message: string };
-    assert.match(message, /shoald does not run on this node: start it/);
+    assert.match(message, /shoald is not running on this node: start it/);
   });
 
   it('a side that is gone closes the other', async () => {

@@ -58,7 +58,7 @@ describe('metrics of tasks', () => {
     const { port } = server.address() as AddressInfo;
     const scrape = httpScrape(realClock());
     assert.equal(await scrape('127.0.0.1', port, '/metrics'), text);
-    await assert.rejects(scrape('127.0.0.1', port, '/other'), /\/other: it answers status 404/);
+    await assert.rejects(scrape('127.0.0.1', port, '/other'), /\/other: it responds with status 404/);
     await new Promise((resolve) => server.close(resolve));
     await assert.rejects(scrape('127.0.0.1', port, '/metrics'), /ECONNREFUSED/);
   });

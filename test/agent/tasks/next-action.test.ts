@@ -70,7 +70,7 @@ describe('transition', () => {
       advance(
         'shutdown',
         'shutdown',
-        'the node had lost its managers: stopped, so that it never runs twice (shoal.partition.stop-on-isolation)',
+        'the node had lost its managers: stopped to prevent a duplicate task (shoal.partition.stop-on-isolation)',
       ),
     ],
     ['as far as anybody can tell', 'running', 'isolated', 'unknown', { kind: 'rest' }],
@@ -123,7 +123,7 @@ describe('transition', () => {
       'running',
       'running',
       exited(0, { health: 'ended' }),
-      advance('failed', 'started', 'task: exit (0): its container was stopped, or its program ended'),
+      advance('failed', 'started', 'task: exit (0): its container was stopped, or its program exited'),
     ],
     [
       'unhealthy, with the last output',

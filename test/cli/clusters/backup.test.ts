@@ -151,7 +151,7 @@ describe('a backup', function () {
     ]);
     await assert.rejects(
       openBackup(file, later),
-      /does not open the backup: it is sealed under the unlock key that the cluster had on/,
+      /does not open the backup: it is encrypted with the unlock key that the cluster had on/,
     );
 
     // A locked manager refuses requests that would overwrite its state.
@@ -298,9 +298,9 @@ dgram.Socket.prototype.send = refuse;
       const changed = Buffer.from(bytes);
       changed[bytes.length >> 1]! ^= 4;
       const cases = [
-        [bytes.subarray(0, bytes.length - 100), /damaged.*changed or cut off/],
-        [bytes.subarray(0, 60), /damaged at its head: its end is missing/],
-        [changed, /damaged.*changed or cut off/],
+        [bytes.subarray(0, bytes.length - 100), /damaged.*modified or truncated/],
+        [bytes.subarray(0, 60), /header is damaged: its end is missing/],
+        [changed, /damaged.*modified or truncated/],
         [readFileSync(join(programs, 'shoal.js')), /not a backup of a Shoal cluster/],
         [Buffer.alloc(0), /not a backup of a Shoal cluster/],
       ] as const;
@@ -325,7 +325,7 @@ dgram.Socket.prototype.send = refuse;
         assert.match(missing.stderr, /the key of the backup is needed: pass it with --key-file/);
         const wrong = await runProgram('shoal', args, { input: 'SHOALBACKUP-1-wrong\n' });
         assert.equal(wrong.status, 1);
-        assert.match(wrong.stderr, /does not open the backup: it is sealed under the key that was given/);
+        assert.match(wrong.stderr, /does not open the backup: it is encrypted with the key that was given/);
       }
     });
   });

@@ -312,7 +312,7 @@ const authority: readonly FlagCase[] = [
         return effect('the root certificate is that one');
       });
     },
-    /certificate authority of your own|SigningCA/,
+    /custom certificate authority|SigningCA/,
   ),
   own(
     'swarm ca',
@@ -324,7 +324,7 @@ const authority: readonly FlagCase[] = [
         return effect('certificates are signed with that key');
       });
     },
-    /certificate authority of your own|SigningCA/,
+    /custom certificate authority|SigningCA/,
   ),
   own(
     'swarm ca',

@@ -173,7 +173,7 @@ describe('lab: tasks that mount the Docker socket', () => {
     const started = /"process":(\d+),"msg":"shoal-relay started/.exec(readFileSync(host.logPath, 'utf8'));
     await host.exec('kill', '-9', started![1]!);
     await waitFor('the log to say so', boundMs, () =>
-      /"services":\["tools"\],"msg":"shoal-relay has ended/.test(readFileSync(host.logPath, 'utf8')),
+      /"services":\["tools"\],"msg":"shoal-relay has exited/.test(readFileSync(host.logPath, 'utf8')),
     );
     await assert.rejects(docker(host, 'service', 'ls'), /Cannot connect to the Docker daemon/);
     assert.deepEqual(await containerFingerprint(worker), others);

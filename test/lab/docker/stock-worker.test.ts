@@ -216,7 +216,7 @@ describe('lab: stock Docker Engines as workers', () => {
       });
       assert.match(
         reason,
-        /network app is on the overlay of Docker engines, which is out of reach from node h1/,
+        /network app is on the overlay of Docker engines, which is not reachable from node h1/,
       );
       await manager.docker('service', 'rm', 'far');
     });

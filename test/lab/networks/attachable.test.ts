@@ -110,7 +110,7 @@ describe('lab: other containers on the cluster’s networks', () => {
       );
       await assert.rejects(
         host.docker('run', '--network', 'open', '--ip', '10.57.1.77', ...idle),
-        /assigns addresses itself/,
+        /addresses are assigned automatically/,
       );
     }
   });

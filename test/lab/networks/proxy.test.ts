@@ -151,7 +151,7 @@ describe('lab: published ports without nft', () => {
     await first.shoal('service', 'rm', 'dns');
     await first.shoal('network', 'create', '-d', 'overlay', 'front');
     await create(first, 'pair', '--mode', 'global', '--network', 'front', ...idle);
-    await waitForReason(first, 'pair', /network front is on the engine of node h\d, which is out of reach/);
+    await waitForReason(first, 'pair', /network front is on the engine of node h\d, which is not reachable/);
     await first.shoal('service', 'rm', 'pair');
     await assert.rejects(
       first.docker('run', '--rm', '--network', 'front', 'busybox:lab', 'true'),

@@ -143,7 +143,7 @@ describe('lab: autoscaling', () => {
     await reaches(host, 'mem', 2);
     await assert.rejects(
       host.docker('service', 'create', '--detach', '--label', 'shoal.autoscale.min=2', 'busybox:lab', 'true'),
-      /shoal\.autoscale\.min says nothing without shoal\.autoscale\.max/,
+      /shoal\.autoscale\.min has no effect without shoal\.autoscale\.max/,
     );
     await host.shoal('service', 'rm', 'mem');
   });

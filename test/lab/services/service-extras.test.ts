@@ -61,7 +61,10 @@ describe('lab: reasons, plans, order and history of services', () => {
         ['ssd', /no suitable node \(.*node\.labels\.disk==ssd/],
         ['fails', /waiting for its restart delay until 20/],
         ['sick', /waiting for the health check to pass \(last output: not yet\)/],
-        ['later', /waiting for dependency sick \(service_healthy\): none of its tasks runs and is healthy/],
+        [
+          'later',
+          /waiting for dependency sick \(service_healthy\): none of its tasks is running and healthy/,
+        ],
       ];
       for (const [service, reason] of reasons) {
         await waitForReason(host, service, reason);
@@ -232,7 +235,7 @@ describe('lab: reasons, plans, order and history of services', () => {
     it('refuses a dependency cycle by name', async () => {
       const circle = { ...services, db: { ...services.db, depends_on: ['web'] } };
       const words = await refusal(host.shoal('stack', 'deploy', '-c', compose(circle), 'shop'));
-      assert.match(words, /in a circle.*shop_web → shop_db → shop_web/);
+      assert.match(words, /dependency cycle.*shop_web → shop_db → shop_web/);
     });
 
     it('is kept with the stock client, by a label', async () => {

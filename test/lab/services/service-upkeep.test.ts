@@ -246,7 +246,11 @@ describe('lab: maintenance without interruptions, and partitions', () => {
         await runsElsewhere('replaced');
         assert.equal(await elsewhere('waits'), false);
         await waitForReason(host, 'waits', /node h4 is down: replaced 40s after its loss/);
-        await waitForReason(host, 'stays', /not replaced, as the service asks \(shoal\.partition=never\)/);
+        await waitForReason(
+          host,
+          'stays',
+          /not replaced, as configured for the service \(shoal\.partition=never\)/,
+        );
         await Promise.all(['guarded', 'guarded-too', 'waits'].map(runsElsewhere));
         assert.equal(await elsewhere('stays'), false);
         // A node that is cut off keeps tasks running that nobody has asked it to stop.

@@ -192,7 +192,7 @@ for (const kind of ['secret', 'config'] as const) {
         [{ ...plain, Name: 'two', Extra: 1 }, new RegExp(`unknown field ${Kind}Spec.Extra`)],
         [
           { ...plain, Name: 'two', Templating: { Name: 'jinja' } },
-          /Templating\.Name: "jinja" is none of golang/,
+          /Templating\.Name: "jinja" is not one of golang/,
         ],
         [
           { ...plain, Name: 'two', Data: base64('a={{.Nope}}'), Templating: { Name: 'golang' } },

@@ -176,7 +176,7 @@ describe('backup: the sealed file', function () {
     const damagedSalt = file.toString('latin1').replace('"salt"', '"sals"');
     await assert.rejects(
       openBackup(Buffer.from(damagedSalt, 'latin1'), key),
-      /at its head: "salt" is missing/,
+      /header is damaged: "salt" is missing/,
     );
   });
 });
@@ -278,10 +278,10 @@ describe('backup: restored', function () {
     Object.assign(service.Spec, { ...spec, TaskTemplate });
     Object.assign(cluster, { Private, JoinTokens: other.cluster.JoinTokens });
     const { faults } = await verifyBackup({ ...backup, state: writtenAnew(store) }, context);
-    assert.match(faults.join('\n'), /service db uses secret password, which is not in it/);
-    assert.match(faults.join('\n'), /the Worker join token is not of the cluster's root/);
-    assert.match(faults.join('\n'), /the CA's key signs nothing that the nodes trust/);
+    assert.match(faults.join('\n'), /service db uses secret password, which is not in the backup/);
+    assert.match(faults.join('\n'), /the Worker join token does not match the cluster's root/);
+    assert.match(faults.join('\n'), /the CA's key cannot sign certificates that the nodes trust/);
     const empty = await verifyBackup({ ...backup, state: new Store().snapshot() }, context);
-    assert.deepEqual(empty.faults, ['it holds no cluster']);
+    assert.deepEqual(empty.faults, ['it contains no cluster']);
   });
 });

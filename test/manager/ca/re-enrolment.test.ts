@@ -64,7 +64,7 @@ describe('re-enrolment of a node', () => {
     refuses(
       () => authorizeReEnrolment(cluster, known, bring(older, requestPem), startMs),
       'permission-denied',
-      /not the last one/,
+      /not the latest certificate/,
     );
     refuses(
       () => authorizeReEnrolment(cluster, known, bring(last, requestPem), endMs + 31 * dayMs),
@@ -122,7 +122,7 @@ describe('re-enrolment of a node', () => {
     refuses(
       () => authorizeReEnrolment(cluster, recorded, bring(last, requestPem), startMs - dayMs / 2),
       'unavailable',
-      /this manager's clock says 2025-12-31T12:00.*the cluster's record already has 2026-01-01T00:00.*set/,
+      /this manager's clock says 2025-12-31T12:00.*the cluster's record already has 2026-01-01T00:00.*correct/,
     );
     authorizeReEnrolment(cluster, recorded, bring(last, requestPem), startMs + 1);
   });
@@ -168,7 +168,7 @@ describe('re-enrolment of a node', () => {
     refuses(
       () => authorizeReEnrolment(replaced, known, bring(own, requestPem), startMs),
       'permission-denied',
-      /not the last one/,
+      /not the latest certificate/,
     );
     authorizeReEnrolment(replaced, known, bring(last, requestPem), startMs);
   });
@@ -181,13 +181,13 @@ describe('re-enrolment of a node', () => {
     refuses(
       () => authorizeReEnrolment(cluster, other, bring(last, requestPem), startMs),
       'permission-denied',
-      /not of this cluster/,
+      /it belongs to another cluster/,
     );
     const elsewhere = (await bootstrapCluster({ random, clock: new VirtualClock(startMs) })).cluster;
     refuses(
       () => authorizeReEnrolment(elsewhere, known, bring(last, requestPem), startMs),
       'permission-denied',
-      /not of this cluster/,
+      /it belongs to another cluster/,
     );
   });
 

@@ -160,7 +160,10 @@ describe('logs/broker', () => {
     const { sink } = read({ task_ids: ['b'] }, { follow: true });
     await bed.clock.run(nodeTimeoutMs);
     const [notice] = sink.messages[0]?.messages ?? [];
-    assert.equal(`${notice?.data}`, 'warning: node beta is not available; its lines follow once it is\n');
+    assert.equal(
+      `${notice?.data}`,
+      'warning: node beta is not available; its logs will follow when it is available again\n',
+    );
     assert.deepEqual([notice?.stream, notice?.context?.task_id], ['LOG_STREAM_STDERR', 'b']);
     assert.equal(sink.ended === undefined, true);
     assert.equal(listen(node2).sink.messages.length, 1);

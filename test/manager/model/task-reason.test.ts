@@ -49,7 +49,7 @@ describe('manager/model/task-reason', () => {
     const { ID } = task!;
     assert.match(reason(ID), /waiting for the scheduler/);
     world.schedule();
-    assert.match(reason(ID), /waiting for node n1 to take the task since/);
+    assert.match(reason(ID), /waiting for node n1 to accept the task since/);
     const report = (State: Task['Status']['State'], Message: string) => {
       const Status = { ...world.task(ID).Status, State, Message };
       world.apply([{ op: 'merge', kind: 'task', id: ID, fields: { Status } }]);
@@ -68,7 +68,7 @@ describe('manager/model/task-reason', () => {
     world.setNode('n1', { Status: { State: 'disconnected', RestartingUntil } });
     assert.match(
       reason(ID),
-      /waiting for node n1 to answer: its daemon restarts, and its tasks stay there until 2026-01-01T00:01:30/,
+      /waiting for node n1 to answer: its daemon is restarting, and its tasks stay there until 2026-01-01T00:01:30/,
     );
     world.setNode('n1', { Status: { State: 'ready' } });
     world.report(ID, 'failed').settle();
@@ -157,16 +157,13 @@ describe('manager/model/task-reason', () => {
       assert.equal(reason.kind, 'cause');
       return reason.kind === 'cause' ? reason.text : '';
     };
-    assert.ok(text().startsWith('0 of 2 tasks are of the revision that is rolled out'), text());
+    assert.ok(text().startsWith('0 of 2 tasks updated'), text());
     assert.ok(text().includes(`task ${next.ID}: waiting for `), text());
     world.run();
     const at = (afterMs: number) => new Date(world.now + afterMs).toISOString();
-    assert.ok(text().endsWith(`the next after the update's delay, at ${at(10_000)}`), text());
+    assert.ok(text().endsWith(`the next task follows after the update delay, at ${at(10_000)}`), text());
     world.pass(10_000).run();
-    assert.equal(
-      text(),
-      `2 of 2 tasks are of the revision that is rolled out; watched for failures until ${at(5_000)}`,
-    );
+    assert.equal(text(), `2 of 2 tasks updated; monitoring for failures until ${at(5_000)}`);
     // The managers' turn: nothing is waited for any more.
     assert.equal(explainUpdate(world.store, world.service('s'), world.now + 5_000).kind, 'step');
     world.pass(5_000).run();

@@ -278,7 +278,7 @@ describe('autoscale: services', () => {
     assert.equal(replicas(world), 2);
     assert.match(
       world.service('web').Private.Autoscale?.Reason ?? '',
-      /nothing is measured: its nodes have not reported yet/,
+      /no measurements: its nodes have not reported yet/,
     );
     // Old samples are ignored.
     for (const { ID } of world.running('web'))

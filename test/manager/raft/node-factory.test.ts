@@ -256,7 +256,7 @@ describe('three managers', () => {
     await fails(
       cluster.propose(3, 'no one hears'),
       'no-quorum',
-      /no leader among the managers: 1 of 3 reachable \(no answer from node-1 at 10\.0\.0\.1:2377, node-2 at .*\); the cluster needs 2: start one of them again\. First run "shoal info" .*if they are lost for good, .*--force-new-cluster/,
+      /no leader among the managers: 1 of 3 reachable \(no answer from node-1 at 10\.0\.0\.1:2377, node-2 at .*\); the cluster needs 2: start one of them again\. First run "shoal info" .*if they are permanently lost, .*--force-new-cluster/,
     );
   });
 

@@ -57,10 +57,10 @@ describe('scheduler: few tasks on many nodes', () => {
       .service('web', { Labels: { [isolationLabel]: 'true' } });
     none.waiting('web');
     run(none);
-    const rule = "only Shoal's own agents stop a task when they are isolated";
+    const rule = 'only nodes that run shoald stop a task when they are isolated';
     assert.equal(
       none.task('web.1').Status.Err,
-      `no suitable node (${rule}, and 1 node has Docker's own agent; ${rule}, and 1 node has an agent of an older version, which can't: update shoald there)`,
+      `no suitable node (${rule}, and 1 node has Docker's own agent; ${rule}, and 1 node has an older shoald without this feature: upgrade shoald there)`,
     );
   });
 });

@@ -85,7 +85,7 @@ describe('scheduler: data planes', () => {
     world.waiting('far', 1, attached('app'));
     run(world);
     const reason = world.task('far.1').Status.Err ?? '';
-    const home = 'network app is on the overlay of Docker engines, which is out of reach from';
+    const home = 'network app is on the overlay of Docker engines, which is not reachable from';
     assert.ok(reason.includes(`${home} 2 nodes (an engine of its own)`), reason);
     assert.ok(reason.includes(`${home} 3 nodes (on the overlay of Shoal agents)`), reason);
   });
@@ -97,7 +97,7 @@ describe('scheduler: data planes', () => {
     run(world);
     assert.equal(
       world.task('web.1').Status.Err,
-      'no suitable node (port 8080 is published in ingress mode, and the cluster has no ingress network: make one with "docker network create --ingress --driver overlay NAME")',
+      'no suitable node (port 8080 is published in ingress mode, and the cluster has no ingress network: create one with "docker network create --ingress --driver overlay NAME")',
     );
     world.network('ingress', 'overlay', { Ingress: true });
     run(world);
@@ -174,7 +174,7 @@ describe('scheduler: data planes', () => {
       'port 8080 is published in ingress mode with a PROXY protocol header (label shoal.ingress=proxy-protocol)';
     assert.equal(
       world.task('web.1').Status.Err,
-      `no suitable node (${rule}, and 1 node has Docker's own agent; ${rule}, and 2 nodes have an agent of an older version, which can't: update shoald there)`,
+      `no suitable node (${rule}, and 1 node has Docker's own agent; ${rule}, and 2 nodes have an older shoald without this feature: upgrade shoald there)`,
     );
     world.node('v1', vxlan('v1'));
     run(world);
@@ -207,7 +207,7 @@ describe('scheduler: data planes', () => {
     const tasks = world.store.list('task');
     assert.deepEqual(tasks.map(({ Status }) => Status.State).sort(), ['assigned', 'pending']);
     const reason = tasks.find(({ Status }) => Status.State === 'pending')?.Status.Err ?? '';
-    assert.match(reason, /network app is on the engine of node s\d, which is out of reach/);
+    assert.match(reason, /network app is on the engine of node s\d, which is not reachable/);
   });
 
   it('host ports and the engines’ own networks work on any node', () => {

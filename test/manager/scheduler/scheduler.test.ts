@@ -287,7 +287,7 @@ describe('scheduler: reasons', () => {
   it('platforms', () => {
     assert.equal(
       reason(three(), place({ Platforms: [{ OS: 'linux', Architecture: 'aarch64' }] })),
-      'no suitable node (unsupported platform on 3 nodes: linux/arm64 asked, linux/amd64 there)',
+      'no suitable node (unsupported platform on 3 nodes: linux/arm64 requested, linux/amd64 available)',
     );
   });
 
@@ -338,7 +338,7 @@ describe('scheduler: reasons', () => {
     run(world);
     assert.match(
       world.task('db.1').Status.Err ?? '',
-      /; network app_default is on the engine of node h1, which is out of reach from node h2 \(an engine of its own\)\)$/,
+      /; network app_default is on the engine of node h1, which is not reachable from node h2 \(an engine of its own\)\)$/,
     );
   });
 

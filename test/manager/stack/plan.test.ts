@@ -333,7 +333,7 @@ describe('stack: conflicts are reported with their line, and nothing is changed'
       files,
     );
     assert.deepEqual(refusals(changed, prepare), [
-      "compose.yml:12: configs.motd: config app_motd has another driver than before, which can't be changed; give it another name (name: app_motd_2), or remove it first",
+      "compose.yml:12: configs.motd: config app_motd has a different driver, and the driver can't be changed; give it another name (name: app_motd_2), or remove it first",
     ]);
   });
 
@@ -348,8 +348,8 @@ describe('stack: conflicts are reported with their line, and nothing is changed'
       });
     };
     assert.deepEqual(refusals(compile(`${web('networks: [n]')}\nnetworks: {n: {name: shared}}`), prepare), [
-      'compose.yml:5: networks.n: network shared exists already and belongs to stack other: choose another name, or declare it external',
-      'compose.yml:2: services.web: service app_web exists already and belongs to stack other: remove it, or choose another name',
+      'compose.yml:5: networks.n: network shared already exists and belongs to stack other: choose another name, or declare it external',
+      'compose.yml:2: services.web: service app_web already exists and belongs to stack other: remove it, or choose another name',
     ]);
   });
 

@@ -99,7 +99,7 @@ describe('compose: files', () => {
     );
     assert.throws(
       () => labels('depends_on: [db]', 'deploy: {labels: {shoal.depends-on: db}}'),
-      /says the same as the label shoal\.depends-on/,
+      /duplicates the label shoal\.depends-on/,
     );
   });
 
@@ -111,7 +111,7 @@ describe('compose: files', () => {
       ].join('\n'),
     );
     const expected = [
-      'compose.yml:8: services.web.user: the WHO variable is not set: taken as a blank string',
+      'compose.yml:8: services.web.user: the WHO variable is not set: defaulting to a blank string',
       'compose.yml:4: services.web.build: ignored: a stack does not build; push the image first',
       'compose.yml:5: services.web.container_name: ignored: setting the container name is not supported, a service may have many containers',
       'compose.yml:6: services.web.restart: is read as a restart policy; write deploy.restart_policy instead',
@@ -211,7 +211,7 @@ describe('compose: errors have their line', () => {
     [
       web('deploy:', '  placement:', '    constraints:', '      - node.role==manager', '      - node=foo'),
       [
-        'compose.yml:8: services.web.deploy.placement.constraints[1]: invalid placement constraint "node=foo": it needs one operator of ==, !=, as in node.role==manager',
+        'compose.yml:8: services.web.deploy.placement.constraints[1]: invalid placement constraint "node=foo": it needs one of the operators ==, !=, as in node.role==manager',
       ],
     ],
     [
@@ -255,8 +255,8 @@ describe('compose: errors have their line', () => {
     [
       'services: {a: {}, b: {hostname: x}}',
       [
-        'compose.yml:1: services.a: no image: a stack does not build, name one under a.image',
-        'compose.yml:1: services.b: no image: a stack does not build, name one under b.image',
+        'compose.yml:1: services.a: no image: a stack does not build images, so set a.image',
+        'compose.yml:1: services.b: no image: a stack does not build images, so set b.image',
       ],
     ],
     [

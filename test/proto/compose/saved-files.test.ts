@@ -99,12 +99,12 @@ describe('compose: files as they are saved', () => {
     [
       'a space of a web page',
       (text) => text.replace('version: ', 'version:\u00a0'),
-      '2: the line has a special space (U+00A0), as web pages do: type a normal one',
+      '2: the line has a special space (U+00A0), often copied from a web page: replace it with a normal space',
     ],
     [
       'a space of a web page after the only key of a map',
       (text) => text.replace('GREETING: ', 'GREETING:\u00a0'),
-      '7: the line has a special space (U+00A0), as web pages do: type a normal one',
+      '7: the line has a special space (U+00A0), often copied from a web page: replace it with a normal space',
     ],
     [
       'the marks of a chat program',

@@ -72,8 +72,8 @@ describe('options of services in labels', () => {
     ['shoal.rebalance', '0', /shoal\.rebalance must be on, off or how many/],
     ['shoal.rollout.share', '0%', /shoal\.rollout\.share must be a share of new connections from 1% to 99%/],
     ['shoal.rollout.share', '100%', /must be a share of new connections/],
-    ['shoal.bogus', 'x', /"shoal\.bogus" is no label that Shoal knows; .*shoal\.ingress/],
-    ['shoal.', 'x', /"shoal\." is no label that Shoal knows/],
+    ['shoal.bogus', 'x', /"shoal\.bogus" is not a known label; .*shoal\.ingress/],
+    ['shoal.', 'x', /"shoal\." is not a known label/],
     ['shoal.ingress', 'near', /shoal\.ingress must be one of all, local, proxy-protocol, not "near"/],
     ['shoal.cron', '* * *', /shoal\.cron must be the five fields of cron/],
     ['shoal.cron.timezone', 'Mars/Olympus', /shoal\.cron\.timezone must be a name of the time zone database/],
@@ -82,9 +82,9 @@ describe('options of services in labels', () => {
     ['shoal.rotate', 'signal:SIGKILL', /shoal\.rotate must be restart, none, or signal:/],
     ['shoal.docker-socket', 'host', /shoal\.docker-socket must be one of cluster, engine, not "host"/],
     ['shoal.rotate', 'reload', /shoal\.rotate must be restart/],
-    ['shoal.depends-on', '', /shoal\.depends-on must be names of services/],
-    ['shoal.depends-on', 'db:healthy', /must be names of services.*not "db:healthy"/],
-    ['shoal.depends-on', 'db,,x', /must be names of services/],
+    ['shoal.depends-on', '', /shoal\.depends-on must be a comma-separated list of SERVICE/],
+    ['shoal.depends-on', 'db:healthy', /must be a comma-separated list of SERVICE.*not "db:healthy"/],
+    ['shoal.depends-on', 'db,,x', /must be a comma-separated list of SERVICE/],
     ['shoal.depends-on', 'db,db:service_healthy', /each service once \(db is there twice\)/],
   ] as const) {
     it(`refuses ${label}=${JSON.stringify(value)} by name`, () => {

@@ -21,7 +21,7 @@ const seeDoctor = '"shoal doctor" looks for the cause';
 const connectionWords: Readonly<Record<string, string>> = {
   accepted: 'was accepted',
   refused: 'was refused: no program listens there, or a firewall rejects it',
-  timeout: `got no answer: a firewall may drop it, also by a rule of your own in DOCKER-USER; ${seeDoctor}`,
+  timeout: `got no answer: a firewall may be dropping it, for example with a custom rule in DOCKER-USER; ${seeDoctor}`,
   unreachable: `failed, because the address is unreachable; ${seeDoctor}`,
 };
 const lookupWords: Readonly<Record<string, string>> = {

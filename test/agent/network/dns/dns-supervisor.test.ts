@@ -172,7 +172,7 @@ describe('a DNS process', function () {
     await waitFor('words that nobody reads', boundMs, () => (accepted[0]?.bytesWritten ?? 0) > 0);
     deaf.close();
     accepted[0]!.destroy();
-    assert.match((await listening).join(), /DNS queries are not answered: .* has ended/);
+    assert.match((await listening).join(), /DNS queries are not answered: .* has exited/);
     assert.deepEqual(await one.listen(state('10.60.1.10')), []);
     assert.deepEqual(await webs(), ['10.60.1.10']);
   });

@@ -144,7 +144,7 @@ describe('api: containers on networks of the cluster', () => {
       NetworkingConfig: { EndpointsConfig: ends },
     });
     assert.equal(own.status, 400);
-    assert.match(own.json.message, /leave out --ip/);
+    assert.match(own.json.message, /remove --ip/);
     assert.equal(released, 1);
     api.host.attachContainer = () => Promise.reject(new ShoalError('permission-denied', 'not for you'));
     const refused = await create({ HostConfig: { NetworkMode: 'front' } });

@@ -60,7 +60,7 @@ describe('api: histories', () => {
     const refused = await back('9');
     assert.deepEqual(
       [refused.status, refused.json.message],
-      [404, 'service web has no revision 9; stored are 1, 2, 3'],
+      [404, 'service web has no revision 9; available revisions: 1, 2, 3'],
     );
     assert.equal((await back('x')).status, 400);
     assert.equal('History' in now, false);
@@ -109,7 +109,7 @@ describe('api: histories', () => {
     const refused = await api.post('/stacks/app/rollback?to=7', {});
     assert.deepEqual(
       [refused.status, refused.json.message],
-      [404, 'stack app has no deployment 7; stored are 3, 2, 1'],
+      [404, 'stack app has no deployment 7; available deployments: 3, 2, 1'],
     );
     const again = await api.post('/stacks/app/rollback?to=3', {});
     assert.deepEqual([again.json.Updated, again.json.Unchanged.length], [[], 2]);

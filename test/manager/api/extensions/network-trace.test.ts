@@ -157,7 +157,7 @@ describe('api: a trace', () => {
     const Status = { ...client.Status, State: 'failed' as const, Err: 'it fell' };
     api.host.apply([{ op: 'merge', kind: 'task', id: client.ID, fields: { Status } }]);
     const answer = await trace('web:80');
-    assert.match(linesOf(answer)[0] ?? '', /^h1 ✘ the task does not run \(it is failed\): it fell/);
+    assert.match(linesOf(answer)[0] ?? '', /^h1 ✘ the task is not running \(it is failed\): it fell/);
     assert.deepEqual([asked, answer.Outcome], [[], 'broken']);
   });
 

@@ -92,7 +92,7 @@ describe('api: the version in the path', () => {
     try {
       const web = { Name: 'web', TaskTemplate: { ContainerSpec: { Image: 'a', Sysctls: { a: 'b' } } } };
       const created = await api.post('/v1.39/services/create', web);
-      assert.match(created.json.Warnings[0], /Sysctls is ignored: it came with API 1\.40/);
+      assert.match(created.json.Warnings[0], /Sysctls is ignored: it requires API 1\.40/);
       const stored = (await api.get('/services/web')).json;
       assert.equal(stored.Spec.TaskTemplate.ContainerSpec.Sysctls, undefined);
       const updated = await api.post(`/v1.41/services/web/update?version=${stored.Version.Index}`, web);

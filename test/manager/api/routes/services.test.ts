@@ -296,7 +296,7 @@ describe('api: services', () => {
       ['Nam', 'x', 400, /^unknown field ServiceSpec\.Nam$/],
       ['TaskTemplate.Foo', 1, 400, /^unknown field ServiceSpec\.TaskTemplate\.Foo$/],
       ['Labels', { a: 1 }, 400, /ServiceSpec\.Labels\.a: expected string/],
-      ['Labels', { 'shoal.bogus': 'x' }, 400, /"shoal\.bogus" is no label that Shoal knows/],
+      ['Labels', { 'shoal.bogus': 'x' }, 400, /"shoal\.bogus" is not a known label/],
       ['Name', '-web', 400, /name must be valid as a DNS name component/],
       ['Name', 'w'.repeat(64), 400, /name must be 63 characters or fewer/],
       ['Mode', { ReplicatedJob: { MaxConcurrent: -1 } }, 400, /Mode\.ReplicatedJob\.MaxConcurrent/],

@@ -287,7 +287,7 @@ describe('a query to a data plane', () => {
   it('fails with a reason when the node fails, times out, disconnects or was never connected', async () => {
     const bed = new Harness(3);
     const one = await bed.watcher('n1');
-    assert.match(await ask(bed, 'n2'), /^node h2 can't be asked: its agent does not listen/);
+    assert.match(await ask(bed, 'n2'), /^node h2 can't be asked: its agent is not connected/);
     bed.commit({
       op: 'merge',
       kind: 'node',

@@ -49,7 +49,7 @@ describe('autoscale: labels', () => {
     ['a metric', queue, /^$/],
     ['a metric of another', { ...queue, min: '0', source: 'queue', path: '/m?x=1' }, /^$/],
     ['a job', { ...queue, min: '0', source: 'queue' }, /^$/, { ReplicatedJob: { MaxConcurrent: 1 } }],
-    ['no max', { min: '2' }, /shoal\.autoscale\.min says nothing without shoal\.autoscale\.max/],
+    ['no max', { min: '2' }, /shoal\.autoscale\.min has no effect without shoal\.autoscale\.max/],
     ['global', { max: '2' }, /is for services of mode replicated and replicated-job/, { Global: {} }],
     ['min above max', { max: '2', min: '3' }, /min \(3\) is above shoal\.autoscale\.max \(2\)/],
     ['none without a source', { max: '2', min: '0' }, /min=0 needs shoal\.autoscale\.source/],
@@ -61,14 +61,14 @@ describe('autoscale: labels', () => {
     [
       'a metric without a target',
       { max: '2', metric: 'prometheus:a', port: '1' },
-      /target must say how much/,
+      /target must be the metric's target value/,
     ],
     ['no metric', { max: '2', metric: 'prometheus:9' }, /metric must be cpu, memory or prometheus:NAME/],
     ['no target', { max: '2', target: '0%' }, /target must be a percentage \(70%\), a size \(200m\)/],
     ['no duration', { max: '2', cooldown: '2d' }, /cooldown must be a duration/],
     ['no path', { ...queue, path: 'x' }, /path must be a path/],
     ['no service', { ...queue, source: 'a b' }, /source must be the name of a service/],
-    ['unknown', { max: '2', speed: '1' }, /"shoal\.autoscale\.speed" is no label that Shoal knows/],
+    ['unknown', { max: '2', speed: '1' }, /"shoal\.autoscale\.speed" is not a known label/],
   ];
   for (const [what, labels, expected, mode, resources] of rows)
     it(what, () => assert.match(fault(labels, mode, resources), expected));

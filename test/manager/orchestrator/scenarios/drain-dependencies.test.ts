@@ -119,14 +119,17 @@ describe('manager/orchestrator: a drain of tasks that depend on each other', () 
     const [next, nextDb] = [nextOf(world, 'web'), nextOf(world, 'db')];
     assert.equal(
       why(db!),
-      `node n1 is drained; task ${nextDb.ID} is to take over and is assigned: waiting for node ${nextDb.NodeID} to take the task since ${nextDb.Status.Timestamp}`,
+      `node n1 is drained; task ${nextDb.ID} will replace this task and is assigned: waiting for node ${nextDb.NodeID} to accept the task since ${nextDb.Status.Timestamp}`,
     );
     world.report(next.ID, 'ready').settle();
     assert.equal(
       why(first!),
-      `node n1 is drained; task ${next.ID} is to take over and is ready: waiting for dependency db (service_healthy): none of its tasks on nodes that are not drained runs and is healthy`,
+      `node n1 is drained; task ${next.ID} will replace this task and is ready: waiting for dependency db (service_healthy): none of its tasks on nodes that are not drained is running and healthy`,
     );
-    assert.equal(why(second!), 'node n1 is drained; waiting for its turn: 1 of its service at a time');
+    assert.equal(
+      why(second!),
+      'node n1 is drained; waiting for its turn: 1 of the service’s tasks at a time',
+    );
     assert.match(reasonForList(world.store, second!, world.now), /^node n1 is drained/);
   });
 

@@ -95,7 +95,7 @@ describe('manager/orchestrator: very many tasks', () => {
     const service = cluster.bench.store.get('service', 'big' as ServiceId)!;
     assert.match(
       explainLimit(cluster.bench.store, service)!,
-      /^it asks for 1000000000 tasks, and the cluster allows 5000 of a service: .*--max-replicas/,
+      /^it asks for 1000000000 tasks, and the cluster allows 5000 per service: .*--max-replicas/,
     );
   });
 

@@ -22,7 +22,7 @@ describe('raft: a group without a leader', () => {
       'names hosts, and nodes whose host is not known',
       [1, 2, 3],
       [],
-      /1 of 3 reachable \(no answer from h2 at 10\.0\.0\.2:2377, id3 at 10\.0\.0\.3:2377\); the cluster needs 2: start one of them again\. First run "shoal info" on their hosts: .* is alive.*\. Only if they are lost for good, .* --force-new-cluster"$/,
+      /1 of 3 reachable \(no answer from h2 at 10\.0\.0\.2:2377, id3 at 10\.0\.0\.3:2377\); the cluster needs 2: start one of them again\. First run "shoal info" on their hosts: .* is alive.*\. Only if they are permanently lost, .* --force-new-cluster"$/,
     ],
     ['says how many are to come back', [1, 2, 3, 4, 5], [], /needs 3: start 2 of them again/],
     [
@@ -35,9 +35,9 @@ describe('raft: a group without a leader', () => {
       'thinks of those that wait for the unlock key',
       [1, 2],
       [],
-      /start it again and unlock it there \("shoal swarm unlock"\)\. First .*on its host.*if it is lost for good/,
+      /start it again and unlock it there \("shoal swarm unlock"\)\. First .*on its host.*if it is permanently lost/,
     ],
-    ['has not let this manager in yet', [], [], /this manager has not been let into the cluster yet$/],
+    ['has not let this manager in yet', [], [], /this manager has not been added to the cluster yet$/],
   ];
   for (const [what, voters, reachable, words] of cases) {
     it(what, () => assert.match(overdueError(viewOf(voters, reachable), undefined, 5_000).message, words));
