@@ -6,9 +6,10 @@
 
 import type { Backup } from '../proto/backup/backup-file.ts';
 import { messageOf } from '../proto/runtime/errors.ts';
-import type { Clock, Log, Random } from '../proto/runtime/runtime.ts';
+import { type Clock, delay, type Log, type Random } from '../proto/runtime/runtime.ts';
 import { type ConsistencyReport, checkConsistency } from './backup/consistency-check.ts';
 import { planRestore } from './backup/restore.ts';
+import { upgradeStep } from './leader/upgrade-step.ts';
 import { Manager, type ManagerOptions, newRaftId } from './manager.ts';
 import { kinds } from './model/tables.ts';
 import { createKeyFile, openKeyFile } from './raft/log/key-file.ts';
@@ -82,6 +83,9 @@ async function restoreAndRestart(
     restored: plan.restored,
   });
   await first.readBarrier();
+  // The state of an older release is migrated first.
+  while (failure === undefined && upgradeStep(first.store, first.raft.status()).length > 0)
+    await delay(clock, tickMs);
   const before = contentOf(first.store);
   await first.stop({ orderly: false });
   const again = await Manager.start({

@@ -1,5 +1,6 @@
 import { messageOf } from '../proto/runtime/errors.ts';
 import type { Clock, Log, Random, Timer } from '../proto/runtime/runtime.ts';
+import { featureVersionOf } from './model/feature-version.ts';
 import type { Disk } from './raft/log/disk.ts';
 import { sealKeyFile, switchDataKey, withNewDataKey } from './raft/log/key-file.ts';
 import type { DataKeys } from './raft/log/sealer.ts';
@@ -50,13 +51,15 @@ export class KeySealer {
     await this.#sealing;
   }
 
-  /** Seals the file of data keys again when autolock was switched or its key was replaced. */
+  /** Seals the file of data keys again when autolock was switched, its key was replaced, or the feature version rose. */
   update(): void {
     const cluster = this.#store.cluster();
     const wanted = cluster?.Private.UnlockKey;
     // A manager that has not received the cluster's state has no key, but there may be one.
-    if (!cluster || wanted === this.#unlockKey || this.#sealing || this.#stopped) return;
-    if (!this.#hasCaughtUp) {
+    if (!cluster || this.#sealing || this.#stopped) return;
+    const isSameKey = wanted === this.#unlockKey;
+    if (isSameKey && (this.#options.dataKeys.format ?? 1) >= featureVersionOf(this.#store)) return;
+    if (!isSameKey && !this.#hasCaughtUp) {
       void this.#catchUp();
       return;
     }
@@ -69,7 +72,7 @@ export class KeySealer {
       (error) => {
         log.error(
           { error: messageOf(error) },
-          'can’t seal this manager’s keys with the new unlock key; trying again in 5 s',
+          'can’t write the file with this manager’s keys; trying again in 5 s',
         );
         if (this.#stopped) return;
         this.#sealRetry = clock.after(sealRetryMs, () => {
@@ -99,10 +102,13 @@ export class KeySealer {
   async #sealUnder(unlockKey: string | undefined): Promise<void> {
     const { disk, random, dataKeys, sealIdentity } = this.#options;
     const wasOpen = this.#unlockKey === undefined;
-    const next = unlockKey !== undefined && wasOpen ? withNewDataKey(dataKeys, random) : dataKeys;
+    const keys = unlockKey !== undefined && wasOpen ? withNewDataKey(dataKeys, random) : dataKeys;
+    const next = { ...keys, format: Math.max(keys.format ?? 1, featureVersionOf(this.#store)) };
     const sealDataKeys = () => sealKeyFile(disk, random, next, unlockKey);
-    await (sealIdentity ? sealIdentity(unlockKey, sealDataKeys) : sealDataKeys());
+    await (sealIdentity && unlockKey !== this.#unlockKey
+      ? sealIdentity(unlockKey, sealDataKeys)
+      : sealDataKeys());
     this.#unlockKey = unlockKey;
-    if (next !== dataKeys) switchDataKey(dataKeys, next);
+    switchDataKey(dataKeys, next);
   }
 }

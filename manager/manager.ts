@@ -21,7 +21,9 @@ import { KeySealer, type KeySealerOptions } from './key-sealer.ts';
 import type { Leader, LeaderOptions } from './leader/leader.ts';
 import { Leadership } from './leader/leadership.ts';
 import { refuseReplaced } from './leader/role-manager.ts';
+import { otherMembers } from './leader/upgrade-step.ts';
 import { type ApplyResult, type Change, type Entry, encodeEntry } from './model/change.ts';
+import { requireFeatures, requireManagerRelease } from './model/feature-version.ts';
 import { createRaftNode } from './raft/node-factory.ts';
 import type {
   Member,
@@ -194,6 +196,7 @@ export class Manager {
   }
 
   async #proposeOnce(changes: readonly Change[], audit: Entry['audit']): Promise<number> {
+    requireFeatures(this.store, changes, () => otherMembers(this.raft.status()));
     const data = encodeEntry({ now: this.#options.clock.now(), changes, ...(audit && { audit }) });
     return committed(await this.raft.propose(data));
   }
@@ -292,7 +295,11 @@ export class Manager {
    * vote when it has caught up. A former member that comes back with an empty disk gets a new Raft id, because the
    * old one may have voted.
    */
-  async admit(nodeId: string, address: string): Promise<{ raftId: number; members: readonly Member[] }> {
+  async admit(
+    nodeId: string,
+    address: string,
+    release: string | undefined,
+  ): Promise<{ raftId: number; members: readonly Member[] }> {
     const node = this.store.get('node', nodeId as NodeId);
     if (!node)
       throw new ShoalError('permission-denied', `node ${nodeId} was removed from this cluster; join again`);
@@ -302,6 +309,7 @@ export class Manager {
         `node ${nodeId} is a worker now, whatever its certificate says: promote it first`,
       );
     }
+    requireManagerRelease(this.store, 'this node', release);
     const before = this.raft.status().members.find((member) => member.nodeId === nodeId);
     if (before) await this.raft.removeMember(nodeId, { force: true });
     else refuseReplaced(this.store, this.raft.status(), nodeId);

@@ -18,6 +18,7 @@ import { GossipRelay } from './gossip-relay.ts';
 import { clockReader } from './leader/clock-reader.ts';
 import { Manager, type ManagerOptions } from './manager.ts';
 import type { Metrics } from './metrics.ts';
+import { featureVersionOf } from './model/feature-version.ts';
 import { timeoutFactorOf } from './model/timeout-factor.ts';
 import { clusterForApi } from './port/cluster-for-api.ts';
 import { type ManagerStart, raftStart, type StartOptions } from './port/membership.ts';
@@ -91,13 +92,13 @@ export class ManagerServer {
       keyState === 'absent' && !hasLog
         ? await createKeyFile(disk, random, unlockKey)
         : await openKeyFile(disk, unlockKey);
-    const { release = ownRelease } = options;
     const store = new Store();
+    const release = releaseFor(store, options.release ?? ownRelease);
     const timeoutFactor = () => timeoutFactorOf(store);
     const admission = new Admission(clock);
     const server = createRpcServer({
       credentials: identity,
-      versions: release.linkVersions,
+      versions: () => release.linkVersions,
       admission,
       timeoutFactor,
       clock,
@@ -143,7 +144,7 @@ export class ManagerServer {
       registerRaftServices(server, manager.raft, peers, {
         clusterId,
         clock,
-        release: options.release,
+        release,
         mayReEnrol: (call, nodeId) => mayReEnrol(store, call, nodeId),
       });
       return created;
@@ -173,6 +174,17 @@ export class ManagerServer {
   cluster(): ManagedCluster {
     return clusterForApi(this.#context);
   }
+}
+
+/** `release` without the link versions below the cluster's feature version, whose managers can't read its log. */
+function releaseFor(store: Store, release: ReleaseEncoder): ReleaseEncoder {
+  return {
+    ...release,
+    get linkVersions() {
+      const least = featureVersionOf(store);
+      return release.linkVersions.filter((version) => version >= least);
+    },
+  };
 }
 
 function createGossipRelay(options: ManagerServerOptions, manager: Manager): GossipRelay | undefined {

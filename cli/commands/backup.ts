@@ -175,6 +175,7 @@ function summary({ head, facts }: Backup, found: ConsistencyReport): string {
     `Workers:   ${found.workers.length} (${listed(found.workers)})`,
     `Services:  ${counts.service} (${listed(found.services)}), ${found.wantedTasks} tasks wanted`,
     `Objects:   ${counts.stack} stacks, ${counts.network} networks, ${counts.secret} secrets, ${counts.config} configs`,
+    `Users:     ${found.users.length} (${listed(found.users)})`,
     `Autolock:  ${found.isLocking ? 'on' : 'off'}`,
   ].join('\n');
 }

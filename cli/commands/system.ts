@@ -39,7 +39,7 @@ interface Info {
     readonly RemoteManagers: { NodeID: string; Addr: string }[] | null;
     readonly Nodes?: number;
     readonly Managers?: number;
-    readonly Cluster?: { ID: string };
+    readonly Cluster?: { ID: string; FeatureVersion?: number };
   };
 }
 
@@ -143,7 +143,9 @@ function infoLines(info: Info): string[] {
     `Swarm: ${Swarm.LocalNodeState}`,
     ...(Swarm.Error ? [` Error: ${Swarm.Error}`] : []),
     ...(Swarm.NodeID ? [` NodeID: ${Swarm.NodeID}`, ` Is Manager: ${isManager}`] : []),
-    ...(Swarm.Cluster ? [` ClusterID: ${Swarm.Cluster.ID}`] : []),
+    ...(Swarm.Cluster
+      ? [` ClusterID: ${Swarm.Cluster.ID}`, ` Feature Version: ${Swarm.Cluster.FeatureVersion ?? 1}`]
+      : []),
     ...(Swarm.Managers === undefined ? [] : [` Managers: ${Swarm.Managers}`, ` Nodes: ${Swarm.Nodes}`]),
     ...(Swarm.NodeAddr ? [` Node Address: ${Swarm.NodeAddr}`] : []),
     ...managerLines(Swarm.RemoteManagers ?? []),

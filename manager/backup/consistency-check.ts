@@ -10,6 +10,7 @@ import { parseJoinToken } from '../../proto/pki/credentials.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Random } from '../../proto/runtime/runtime.ts';
 import { issueLocally } from '../ca/root.ts';
+import { listUsers } from '../model/access/users.ts';
 import { firstMissing, referencesOf } from '../model/services/object-references.ts';
 import { type Kind, kinds } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
@@ -20,6 +21,7 @@ export interface ConsistencyReport {
   readonly managers: readonly string[];
   readonly workers: readonly string[];
   readonly services: readonly string[];
+  readonly users: readonly string[];
   /** The number of tasks with the desired state `running`. */
   readonly wantedTasks: number;
   readonly isLocking: boolean;
@@ -42,6 +44,7 @@ export async function checkConsistency(view: View, now: number, random: Random):
     managers: nameOf('manager'),
     workers: nameOf('worker'),
     services: view.list('service').map((service) => service.Spec.Name),
+    users: listUsers(view).map(({ Name }) => Name),
     wantedTasks: view.find('task', 'desiredState', 'running').length,
     isLocking: cluster?.Private.UnlockKey !== undefined,
     faults,

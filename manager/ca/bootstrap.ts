@@ -15,6 +15,7 @@ import { newUnlockKey } from '../../proto/pki/credentials.ts';
 import { tlsInfoOfIssuer } from '../../proto/pki/x509.ts';
 import type { Clock, Random } from '../../proto/runtime/runtime.ts';
 import { type Change, newMeta } from '../model/change.ts';
+import { latestFeatureVersion } from '../model/feature-version.ts';
 import { createRoot, defaultNodeCertExpiry, issueLocally, type LocalIssue } from './root.ts';
 import { newJoinTokens } from './tokens.ts';
 
@@ -143,6 +144,7 @@ export async function bootstrapCluster(options: BootstrapOptions): Promise<Boots
     SubnetSize: options.subnetSize || 24,
     DataPathPort: options.dataPathPort || 4789,
     JoinTokens: newJoinTokens(root.certificatePem, random),
+    FeatureVersion: latestFeatureVersion,
     Private: {
       CaKeyPem: root.keyPem,
       NetworkKeys: newNetworkKeys(random),

@@ -6,11 +6,13 @@
  * changed by proposals. It does not decide a node's role, puts no secret into errors, and has no state besides the
  * store. certificate-service.ts is the gRPC side.
  */
+
 import { asId, type NodeId, newId } from '../../proto/objects/ids.ts';
 import type { Cluster, ClusterNode, NodeAvailability, NodeRole } from '../../proto/objects/objects.ts';
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
 import type { Propose } from '../model/change.ts';
+import { requireManagerRelease } from '../model/feature-version.ts';
 import type { Commit } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
 import { newNode } from './bootstrap.ts';
@@ -69,8 +71,8 @@ export interface CertificateRequest {
   readonly requestPem: string;
   /** The availability of a joining node. */
   readonly availability: NodeAvailability;
-  /** Whether the sender is a Shoal node; a Docker Engine can't be a manager. */
-  readonly isShoal: boolean;
+  /** The version of the sender's shoald; undefined for a Docker Engine, which can't be a manager. */
+  readonly release: string | undefined;
 }
 
 export interface IssuedCertificate {
@@ -136,7 +138,8 @@ export class CertificateIssuer {
 
   async #join(token: string, request: CertificateRequest): Promise<NodeId> {
     const cluster = this.#cluster();
-    const role = joiningRole(cluster, token, request.isShoal);
+    const role = joiningRole(cluster, token, request.release !== undefined);
+    if (role === 'manager') requireManagerRelease(this.#options.store, 'this node', request.release);
     const known = this.#nodeOfRequest(request.requestPem, role);
     if (known) return known.ID;
     const { random, log } = this.#options;
@@ -165,7 +168,7 @@ export class CertificateIssuer {
     }
     const replacement = await this.#replace(nodeId, request.requestPem, certificateDigest, (node) =>
       // A Docker Engine that was promoted remains a worker, the only role it supports.
-      request.isShoal ? roleToCertify(node) : 'worker',
+      request.release !== undefined ? roleToCertify(node) : 'worker',
     );
     this.#options.log.info({ nodeId, role: replacement.role }, 'certificate renewed');
     return replacement.nodeId;

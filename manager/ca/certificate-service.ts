@@ -74,7 +74,7 @@ function nodeHandlers(service: CertificateIssuer): HandlersOf<'NodeCA'> {
         applicant,
         requestPem: textOf(request.csr),
         availability: availabilityOf[request.availability ?? 'ACTIVE'] ?? 'active',
-        isShoal: call.metadata.get(versionMetadataKey).length > 0,
+        release: call.metadata.get(versionMetadataKey)[0]?.toString(),
       });
       return { node_id: nodeId, node_membership: 'ACCEPTED' as const };
     }),

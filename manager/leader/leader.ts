@@ -16,6 +16,7 @@ import { ExecDispatcher } from '../exec/exec-dispatcher.ts';
 import { LogBroker } from '../logs/broker.ts';
 import { Maintenance } from '../maintenance/maintenance.ts';
 import type { Change, Propose } from '../model/change.ts';
+import { featureVersionOf } from '../model/feature-version.ts';
 import type { UsageOf } from '../model/services/autoscaling.ts';
 import type { Commit, StoreEvent } from '../model/store-event.ts';
 import { autoscaler } from '../orchestrator/autoscale.ts';
@@ -28,6 +29,7 @@ import { UsageCollector } from '../usage/usage-collector.ts';
 import { ClockMonitor, type ClockReader } from './clock-monitor.ts';
 import { type LoopOptions, ReconcileLoop } from './reconcile-loop.ts';
 import { isSettledWorker, planRoles } from './role-manager.ts';
+import { upgradeStep } from './upgrade-step.ts';
 
 const rolePeriodMs = 500;
 
@@ -153,7 +155,7 @@ export class Leader {
     });
   }
 
-  /** One step of matching nodes' roles with the Raft group. Failed changes are tried again in the next step. */
+  /** One step of matching nodes' roles and the feature version with the Raft group. Failed changes are tried again in the next step. */
   async #matchRoles(): Promise<void> {
     if (this.#isMatchingRoles || this.#stopped) return;
     this.#isMatchingRoles = true;
@@ -161,8 +163,9 @@ export class Leader {
     try {
       const plan = planRoles(store, raft.status());
       if (plan.changes.length > 0) await propose(plan.changes);
-      for (const role of plan.roles) await this.#changeRole(role);
+      for (const role of plan.roles) await this.#proposeUnlessChanged(role);
       for (const nodeId of plan.removals) await this.#removeFromGroup(nodeId);
+      await this.#upgrade();
     } catch (error) {
       if (!isShoalError(error, 'not-leader'))
         log.warn(
@@ -174,8 +177,22 @@ export class Leader {
     }
   }
 
-  /** A node that was changed at the same time is handled by the next step. */
-  async #changeRole(changes: readonly Change[]): Promise<void> {
+  async #upgrade(): Promise<void> {
+    const { store, raft, log } = this.#options;
+    const before = featureVersionOf(store);
+    const changes = upgradeStep(store, raft.status());
+    if (changes.length === 0) return;
+    await this.#proposeUnlessChanged(changes);
+    const featureVersion = featureVersionOf(store);
+    if (featureVersion > before)
+      log.info(
+        { featureVersion },
+        'all managers are upgraded; older releases can no longer manage this cluster',
+      );
+  }
+
+  /** An object that was changed at the same time is handled by the next step. */
+  async #proposeUnlessChanged(changes: readonly Change[]): Promise<void> {
     try {
       await this.#options.propose(changes);
     } catch (error) {

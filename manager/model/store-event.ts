@@ -25,21 +25,12 @@ export type Commit =
     }
   | { readonly kind: 'restored'; readonly index: number };
 
-/** Kinds of objects with events for clients. */
-export const eventKinds = [
-  'node',
-  'service',
-  'network',
-  'secret',
-  'config',
-] as const satisfies readonly Kind[];
-
 export interface ClusterEvent {
   /** Raft index of the entry; events of one entry share it. */
   readonly index: number;
   /** When the entry was proposed; ms since the epoch. */
   readonly timeMs: number;
-  readonly type: (typeof eventKinds)[number];
+  readonly type: Kind;
   readonly action: 'create' | 'update' | 'remove';
   readonly id: string;
   /** The object's name, and `field.old` and `field.new` for important changes. */

@@ -5,6 +5,7 @@ import { type NodeIdentity, type RpcServer, requireRole } from '../../proto/rpc/
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
+import { packageVersion } from '../../proto/runtime/version.ts';
 import type { RestoredState, RestorePlan } from '../backup/restore.ts';
 import { notLeader } from '../dispatcher/session-errors.ts';
 import { type Manager, newRaftId } from '../manager.ts';
@@ -45,7 +46,7 @@ export function registerMembership(server: RpcServer, manager: Manager, requireC
       // The caller is not a member of the group yet, so its certificate and the store decide.
       const caller = requireCaller(call, 'manager', 'worker');
       requireLeader();
-      const admitted = await manager.admit(caller.nodeId, request.address ?? '');
+      const admitted = await manager.admit(caller.nodeId, request.address ?? '', request.release);
       return {
         raft_id: String(admitted.raftId),
         members: admitted.members.map((member) => ({
@@ -132,7 +133,12 @@ async function requestJoin(
     for (const address of addresses) {
       try {
         const answer = await callManager({ identity: () => identity, clock }, address, (channel, deadline) =>
-          channel.call('Membership', 'Join', { node_id: nodeId, address: advertiseAddress }, { deadline }),
+          channel.call(
+            'Membership',
+            'Join',
+            { node_id: nodeId, address: advertiseAddress, release: packageVersion() },
+            { deadline },
+          ),
         );
         const members = (answer.members ?? []).map((member) => ({
           raftId: Number(member.raft_id),

@@ -105,10 +105,10 @@ export function incompatible(own: Release, other: Release | undefined): string {
   }
   const isOlder = Math.max(...other.linkVersions) < Math.max(...own.linkVersions);
   const toDo = isOlder ? 'upgrade it' : `upgrade the managers that run ${own.version}`;
-  return `it runs Shoal ${other.version}, which speaks ${describeVersions(other.linkVersions)} of the managers’ protocol, but Shoal ${own.version} speaks ${describeVersions(own.linkVersions)}: ${toDo} (docs/upgrade.md)`;
+  return `it runs Shoal ${other.version}, which speaks ${describeVersions(other.linkVersions)} of the managers’ protocol, but Shoal ${own.version} needs ${describeVersions(own.linkVersions, 'or')} in this cluster: ${toDo} (docs/upgrade.md)`;
 }
 
-function describeVersions(linkVersions: readonly number[]): string {
-  const noun = linkVersions.length === 1 ? 'version' : 'versions';
-  return `${noun} ${linkVersions.join(' and ')}`;
+function describeVersions(linkVersions: readonly number[], conjunction = 'and'): string {
+  const noun = linkVersions.length > 1 && conjunction === 'and' ? 'versions' : 'version';
+  return `${noun} ${linkVersions.join(` ${conjunction} `)}`;
 }

@@ -57,6 +57,8 @@ export interface RaftTransport {
   forwardReadIndex(leader: Member): Promise<number>;
   /** Whether `member` is connected now; absent when the transport cannot tell. */
   isConnected?(member: Member): boolean;
+  /** The protocol version of the connection to `member`; undefined while there is none. */
+  linkVersion?(member: Member): number | undefined;
   /**
    * Why `member` can't be connected to until one of the two managers is upgraded; undefined when there is no such
    * reason.
@@ -77,6 +79,7 @@ export interface MemberStatus extends Member {
   readonly isActive: boolean;
   /** See RaftTransport. */
   readonly incompatibility?: string | undefined;
+  readonly linkVersion?: number | undefined;
 }
 
 export interface RaftStatus {

@@ -9,19 +9,25 @@
 import { isAscii } from 'node:buffer';
 import { Packr } from 'msgpackr';
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
+import { latestFeatureVersion } from '../model/feature-version.ts';
 import type { ClusterEvent } from '../model/store-event.ts';
-import { type AnyObject, type Kind, kinds } from '../model/tables.ts';
+import { type AnyObject, type Kind, kinds, tables } from '../model/tables.ts';
 import type { AuditMemory } from './audit-log.ts';
 import type { ClaimsMemory } from './exclusive-claims.ts';
 import { MsgpackReader } from './msgpack-reader.ts';
 import { type PageSnapshot, pageObjects } from './object-table.ts';
 
-const formatVersion = 2;
-/** The format of 0.1.0: one map, with the objects in MessagePack as well. */
+/** One map, with the objects in MessagePack as well. It is only read. */
 const firstFormatVersion = 1;
+const latestFormatVersion = formatOf(latestFeatureVersion);
 const packr = new Packr({ useRecords: false, moreTypes: false });
 
-/** The map that both formats begin with. */
+/** Each feature version has a format number, so that an older release names the cause when it lacks a kind. */
+function formatOf(featureVersion: number): number {
+  return featureVersion + 1;
+}
+
+/** The map that all formats begin with. */
 interface Head {
   version: number;
   index: number;
@@ -61,14 +67,17 @@ export class SnapshotChunks implements Iterable<Uint8Array> {
    */
   constructor(
     index: number,
+    featureVersion: number,
     listed: (kind: Kind) => readonly Run[],
     events: readonly ClusterEvent[],
     claims: ClaimsMemory,
     audit?: AuditMemory,
   ) {
-    const head: Head = { version: formatVersion, index, events, claims, ...(audit && { audit }) };
+    const head: Head = { version: formatOf(featureVersion), index, events, claims, ...(audit && { audit }) };
     this.#head = encode(head);
-    this.#listed = kinds.map((kind) => ({ kind, runs: listed(kind) }));
+    this.#listed = kinds
+      .filter((kind) => tables[kind].since <= featureVersion)
+      .map((kind) => ({ kind, runs: listed(kind) }));
   }
 
   *[Symbol.iterator](): Generator<Uint8Array, void> {
@@ -176,7 +185,7 @@ export type SnapshotPart =
     };
 
 /**
- * Decodes a snapshot of either format, part by part; `rest` comes last. Yields undefined while the next part has
+ * Decodes a snapshot of any format, part by part; `rest` comes last. Yields undefined while the next part has
  * not arrived (`arrivedBytes`). Throws ShoalError 'corrupted' for an unknown format, and for damaged bytes,
  * possibly after some parts.
  */
@@ -198,7 +207,7 @@ export function* snapshotParts(
       if (name === 'version') requireFormat(head.version);
     }
     requireFormat(head.version);
-    if (head.version === formatVersion) yield* tableParts(reader);
+    if (head.version !== firstFormatVersion) yield* tableParts(reader);
     while (!reader.isWhole) yield undefined;
     reader.requireEnd();
   } catch (cause) {
@@ -271,9 +280,9 @@ function knownKind(name: unknown): Kind {
 }
 
 function requireFormat(version: unknown): void {
-  if (version === formatVersion || version === firstFormatVersion) return;
+  if (typeof version === 'number' && version >= firstFormatVersion && version <= latestFormatVersion) return;
   throw new ShoalError(
     'corrupted',
-    `the snapshot has format ${version}, and this shoald reads formats ${firstFormatVersion} and ${formatVersion}: run the version that wrote it, or a newer one`,
+    `the snapshot has format ${version}, and this shoald reads formats up to ${latestFormatVersion}: run the version that wrote it, or a newer one`,
   );
 }

@@ -9,6 +9,7 @@
 import type { AuditRecord } from '../../proto/objects/access.ts';
 import { assertNever, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type ApplyResult, decodeEntry, type Entry } from '../model/change.ts';
+import { featureVersionOf } from '../model/feature-version.ts';
 import type { ClusterEvent, Commit, StoreEvent } from '../model/store-event.ts';
 import {
   type AnyObject,
@@ -161,6 +162,7 @@ export class Store implements View {
   snapshotPieces(): SnapshotChunks {
     return new SnapshotChunks(
       this.#lastIndex,
+      featureVersionOf(this),
       (kind) => this.#data[kind].objects.snapshot(),
       this.recentEvents(),
       this.#claims.memory(),

@@ -7,6 +7,7 @@ import { portKey } from '../../proto/networks/published-ports.ts';
 import type { TaskId } from '../../proto/objects/ids.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import { type ApplyResult, type Change, mayBecomeDesired, monotonicTaskFields } from '../model/change.ts';
+import { featureVersionOf } from '../model/feature-version.ts';
 import {
   addedReferences,
   type ReferredKind,
@@ -58,6 +59,9 @@ export class Transaction {
   /** Adds the entry's next change. Returns the refusal if it is not valid, which refuses the whole entry. */
   add(change: Change): Refusal | undefined {
     const { kind } = change;
+    // Older managers refuse the entry because they lack the kind, and all managers must have the same result.
+    if (tables[kind].since > 1 && tables[kind].since > featureVersionOf(this.#view))
+      return refuse('invalid-argument', `the cluster's feature version is too low for a ${kind}`);
     const id = change.op === 'create' || change.op === 'update' ? change.object.ID : change.id;
     const previous = this.#current(kind, id);
     if (change.op === 'remove') {

@@ -1,5 +1,8 @@
 /** Users of the API and the records of the audit log, as they are stored and as the API shows them. */
+import type { UserId } from './ids.ts';
+import type { Meta } from './meta.ts';
 
+/** From the lowest to the highest. */
 export const userRoles = ['view', 'deploy', 'admin'] as const;
 export type UserRole = (typeof userRoles)[number];
 
@@ -25,6 +28,11 @@ export interface User extends Caller {
     /** The cluster's TLSInfo.CertIssuerPublicKey at the time. */
     readonly IssuerPublicKey: string;
   };
+}
+
+/** A user as an object of the store. Its id is the user's name. */
+export interface StoredUser extends Meta<UserId> {
+  readonly Spec: User;
 }
 
 /** `failed`: the change was not confirmed, and may or may not have been made. */

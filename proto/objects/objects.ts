@@ -58,7 +58,9 @@ export interface Cluster extends Meta<ClusterId> {
   SubnetSize: number;
   DataPathPort: number;
   JoinTokens: { Worker: string; Manager: string };
-  /** Not in Private, which the leader replaces without a version: that could bring a removed user back. */
+  /** Which kinds of objects and entries all managers support. Absent: 1. */
+  FeatureVersion?: number;
+  /** Only until feature version 2, which makes each user an object of its own. */
   Users?: readonly User[];
   Private: {
     /** PEM (PKCS#8) of the cluster CA's key. */

@@ -111,10 +111,10 @@ function packageRoot(): string {
  * new ones get the new identity.
  */
 class ReplaceableServerCredentials extends grpc.ServerCredentials {
-  constructor(identity: NodeIdentity, versions: readonly number[]) {
+  constructor(identity: NodeIdentity, versions: () => readonly number[]) {
     // Not called for clients that offer no protocol.
     const ALPNCallback = ({ protocols }: { readonly protocols: readonly string[] }) =>
-      chosenProtocol(protocols, versions);
+      chosenProtocol(protocols, versions());
     super(
       { requestCert: true, rejectUnauthorized: false, ...({ ALPNCallback } as object) },
       contextOf(identity),
@@ -181,7 +181,7 @@ export interface RpcServerOptions {
   /** The node's own identity. */
   readonly credentials: NodeIdentity;
   /** Versions of the link protocol; absent: those of this release. */
-  readonly versions?: readonly number[];
+  readonly versions?: () => readonly number[];
   /** Limits new connections; absent: all are accepted at once. */
   readonly admission?: Admission;
   /** For pings, which find clients that are gone; absent: none are sent. */
@@ -193,7 +193,10 @@ export interface RpcServerOptions {
 /** Creates the cluster's gRPC server, without listening. */
 export function createRpcServer(options: RpcServerOptions): RpcServer {
   const services = loadPackage();
-  const credentials = new ReplaceableServerCredentials(options.credentials, options.versions ?? linkVersions);
+  const credentials = new ReplaceableServerCredentials(
+    options.credentials,
+    options.versions ?? (() => linkVersions),
+  );
   const server = new grpc.Server({
     'grpc.max_receive_message_length': maxMessageBytes,
     'grpc.enable_channelz': 0,

@@ -2,11 +2,12 @@
  * Negotiates the protocol version of a link between two managers. The opening side offers its versions as
  * application protocols of TLS (ALPN); the accepting side chooses the highest one that it supports. Pure.
  *
- * A release that changes the protocol adds a version, and still supports those of the release before it.
+ * A release that changes the protocol or adds a stored kind adds a version, and still supports those of the release
+ * before it. The numbers are also the cluster's feature versions (manager/model/feature-version.ts).
  */
 
 /** The versions that this release supports. */
-export const linkVersions: readonly number[] = [1];
+export const linkVersions: readonly number[] = [1, 2];
 
 /**
  * Offered in addition, and chosen where there is no common version: the accepting side then sends its

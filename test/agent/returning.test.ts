@@ -1,4 +1,5 @@
 /** Re-enrolment of a node whose certificate TLS rejects: it has expired, or its root was replaced. */
+
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -13,6 +14,7 @@ import { newTokenSecret } from '../../proto/pki/credentials.ts';
 import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
+import { packageVersion } from '../../proto/runtime/version.ts';
 import { TestAuthority } from '../manager/ca/authority.ts';
 import { settle } from '../simulation/effects/clock.ts';
 import { seededRandom } from '../simulation/effects/random.ts';
@@ -62,7 +64,7 @@ describe('identity of an agent whose certificate TLS rejects', () => {
       clock: authority.clock,
       random: seededRandom(2),
       log: silentLog,
-      version: '0.1.0',
+      version: packageVersion(),
       managers: () => managers,
       onRejected: (error) => shutOut.push(error),
       ...(issueToSelf ? { issueToSelf } : {}),

@@ -1,4 +1,5 @@
 /** Several managers in one process: virtual time, simulated disks, a network that can be cut, real decisions. */
+
 import { bootstrapCluster, newNode } from '../../manager/ca/bootstrap.ts';
 import { Manager, type ManagerOptions } from '../../manager/manager.ts';
 import { createKeyFile, keyFileState, openKeyFile } from '../../manager/raft/log/key-file.ts';
@@ -7,6 +8,7 @@ import type { Member, RaftStart, RaftTransport } from '../../manager/raft/raft-n
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay, silentLog } from '../../proto/runtime/runtime.ts';
+import { packageVersion } from '../../proto/runtime/version.ts';
 import { VirtualClock } from '../simulation/effects/clock.ts';
 import { SimulatedDisk } from '../simulation/effects/disk.ts';
 import { seededRandom } from '../simulation/effects/random.ts';
@@ -127,7 +129,7 @@ export class ManagerGroup {
     });
     await this.wait(leader.propose([{ op: 'create', kind: 'node', object }]));
     const seat = this.seat(nodeId);
-    const { raftId, members } = await this.wait(leader.admit(nodeId, seat.address));
+    const { raftId, members } = await this.wait(leader.admit(nodeId, seat.address, packageVersion()));
     const self = { raftId, nodeId, address: seat.address };
     const manager = await this.start(seat, { kind: 'join', self, members });
     await this.until(() => manager.raft.status().role === 'follower', `${nodeId} votes`);

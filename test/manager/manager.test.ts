@@ -6,6 +6,7 @@ import { Store } from '../../manager/store/store.ts';
 import { asId, type Id, type NewId, type NodeId, newId, type SecretId } from '../../proto/objects/ids.ts';
 import { newUnlockKey } from '../../proto/pki/credentials.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
+import { packageVersion } from '../../proto/runtime/version.ts';
 import { seededRandom } from '../simulation/effects/random.ts';
 import { type GroupSeat, ManagerGroup } from './manager-group.ts';
 import { makeSpec } from './orchestrator/world/objects.ts';
@@ -180,7 +181,7 @@ describe('managers together', function () {
   it('admit only nodes with a manager’s role, and one with an empty disk under a new id', async () => {
     await setUp(2);
     const refused = (nodeId: string) =>
-      assert.rejects(group.wait(group.leader().admit(nodeId, '10.0.0.9:2377')), (error) =>
+      assert.rejects(group.wait(group.leader().admit(nodeId, '10.0.0.9:2377', packageVersion())), (error) =>
         isShoalError(error, 'permission-denied'),
       );
     await refused('stranger');
@@ -188,7 +189,7 @@ describe('managers together', function () {
     const before = seat.manager!.raft.status().raftId;
     await group.wait(seat.manager!.stop({ orderly: false }));
     seat.manager = undefined;
-    const { raftId } = await group.wait(group.leader().admit('node3', seat.address));
+    const { raftId } = await group.wait(group.leader().admit('node3', seat.address, packageVersion()));
     assert.notEqual(raftId, before);
     assert.deepEqual(members(), ['node1', 'node2', 'node3']);
     await setRole('node3', 'worker');

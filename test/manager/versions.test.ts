@@ -8,10 +8,11 @@ import { newMeta } from '../../manager/model/change.ts';
 import type { Message } from '../../manager/raft/core/types.ts';
 import { encodeMessages } from '../../manager/raft/transport/message-codec.ts';
 import type { ReleaseEncoder } from '../../manager/raft/transport/peer.ts';
-import { type ConfigId, newId } from '../../proto/objects/ids.ts';
+import { asId, type ConfigId, newId, type UserId } from '../../proto/objects/ids.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import { waitFor } from '../agent/wait.ts';
 import { boundMs, ManagersOnPorts, type Seat } from './managers-on-ports.ts';
+import { testUser } from './model/test-user.ts';
 
 /** A build that records the versions that it used. */
 class Build implements ReleaseEncoder {
@@ -60,10 +61,39 @@ describe('managers of two versions', function () {
       'all follow a leader',
     );
 
+  it('store a new kind only when all are known to support it, and name the manager that is not', async () => {
+    const absent = managers.seats.find(({ server }) => !server?.manager.isLeader())!;
+    await managers.stop(absent);
+    const { manager } = managers.leader();
+    await waitFor(
+      () => manager.raft.status().members.filter((one) => one.linkVersion).length === 1,
+      boundMs,
+      'its link is closed',
+    );
+    const { ID } = manager.store.cluster()!;
+    await manager.propose([{ op: 'merge', kind: 'cluster', id: ID, fields: { FeatureVersion: 1 } }]);
+    const object = { ...newMeta(asId<UserId>('ci')), Spec: testUser('ci') };
+    for (const { server } of managers.seats.filter((seat) => seat !== absent)) {
+      await server!.manager.readBarrier();
+      await assert.rejects(server!.manager.propose([{ op: 'create', kind: 'user', object }]), {
+        code: 'failed-precondition',
+        message: new RegExp(`Shoal 0.3.0 or newer: start or demote ${absent.nodeId} \\(${absent.address}\\)`),
+      });
+    }
+    assert.equal(manager.store.cluster()!.FeatureVersion, 1);
+    await managers.start(absent, { kind: 'resume', unlockKey: undefined });
+    await waitFor(
+      () => manager.store.cluster()!.FeatureVersion === 2,
+      boundMs,
+      'the feature version is raised',
+    );
+    await manager.propose([{ op: 'create', kind: 'user', object }]);
+  });
+
   it('use the highest common version while they are upgraded one after the other', async () => {
     const builds: Build[] = [];
     for (const [number, seat] of managers.seats.entries()) {
-      const build = new Build('0.3.0', [1, 2]);
+      const build = new Build('0.4.0', [2, 3]);
       builds.push(build);
       await restart(seat, build);
       await settled();
@@ -71,15 +101,15 @@ describe('managers of two versions', function () {
     }
     const written = builds.map((build) => [...build.written].sort());
     // Whether the second was connected to the old one depends on which one led.
-    assert.deepEqual([written[0], written[2]], [[1, 2], [2]]);
+    assert.deepEqual([written[0], written[2]], [[2, 3], [3]]);
   });
 
   it('without a common version report theirs, and which one to upgrade', async () => {
     const odd = managers.seats.find(({ server }) => !server?.manager.isLeader())!;
-    const build = new Build('0.5.0', [3, 4]);
+    const build = new Build('0.6.0', [4, 5]);
     await restart(odd, build);
     const expected =
-      /it runs Shoal 0\.5\.0, which speaks versions 3 and 4 of the managers’ protocol, but Shoal 0\.3\.0 speaks versions 1 and 2: upgrade the managers that run 0\.3\.0/;
+      /it runs Shoal 0\.6\.0, which speaks versions 4 and 5 of the managers’ protocol, but Shoal 0\.4\.0 needs version 2 or 3 in this cluster: upgrade the managers that run 0\.4\.0/;
     await waitFor(
       () =>
         expected.test(managers.leader().manager.store.get('node', odd.nodeId)?.ManagerStatus?.Problem ?? ''),
@@ -90,12 +120,12 @@ describe('managers of two versions', function () {
     for (const seat of managers.seats) if (seat !== odd) await write(seat, `without-${seat.nodeId}`);
     await assert.rejects(odd.server!.manager.readBarrier(), (error) => {
       assert.ok(isShoalError(error, 'no-quorum'), messageOf(error));
-      assert.match(error.message, /is up, but it runs Shoal 0\.3\.0, .*: upgrade it/);
+      assert.match(error.message, /is up, but it runs Shoal 0\.4\.0, .*: upgrade it/);
       assert.doesNotMatch(error.message, /force-new-cluster/);
       return true;
     });
     assert.equal(build.written.size, 0);
-    await restart(odd, new Build('0.4.0', [2, 3]));
+    await restart(odd, new Build('0.5.0', [3, 4]));
     await odd.server!.manager.readBarrier();
     await waitFor(
       () => managers.leader().manager.store.get('node', odd.nodeId)?.ManagerStatus?.Problem === undefined,

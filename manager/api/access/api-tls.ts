@@ -5,6 +5,7 @@ import { roleOfUnit } from '../../../proto/pki/credentials.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { createRoot } from '../../ca/root.ts';
 import { issueServerCertificate, userUnit } from '../../ca/user-certificates.ts';
+import { listUsers } from '../../model/access/users.ts';
 import type { ApiHost } from '../api-host.ts';
 import { unrestrictedCluster } from '../http/request.ts';
 import type { AuditTrail } from './audit-trail.ts';
@@ -47,7 +48,9 @@ export class ApiTls {
       );
     }
     const hostname = store?.get('node', membership.cluster.nodeId)?.Description.Hostname ?? '';
-    const endpoints = (cluster.Users ?? []).map(({ Endpoint }) => Endpoint.replace(/:\d+$/, ''));
+    const endpoints = listUsers(membership.cluster.store).map(({ Endpoint }) =>
+      Endpoint.replace(/:\d+$/, ''),
+    );
     const hosts = [
       ...new Set([this.#host.advertiseAddress(), hostname, 'localhost', '127.0.0.1', ...endpoints]),
     ]

@@ -3,6 +3,7 @@
  * a removal needs no revocation list, and whoever has the key of a replaced root can't make up users.
  */
 import type { User } from '../../../proto/objects/access.ts';
+import { findUser } from '../../model/access/users.ts';
 import type { View } from '../../model/view.ts';
 
 /** The user, or why the certificate is refused. `now` in ms since the epoch. */
@@ -11,7 +12,7 @@ export function authenticate(
   { name, fingerprint }: { readonly name: string; readonly fingerprint: string },
   now: number,
 ): User | string {
-  const user = view.cluster()?.Users?.find(({ Certificate }) => Certificate.Fingerprint === fingerprint);
+  const user = findUser(view, 'fingerprint', fingerprint);
   if (!user) {
     return `this certificate of user ${name} is not accepted: the user was removed, has a newer certificate, or belongs to another cluster. Ask an admin of the cluster for a new one`;
   }

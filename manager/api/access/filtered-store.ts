@@ -2,18 +2,18 @@
 import type { Caller } from '../../../proto/objects/access.ts';
 import { isVisibleEvent, visibleObject } from '../../model/access/visibility.ts';
 import type { Commit, StoreEvent } from '../../model/store-event.ts';
-import type { Kind, ObjectOf } from '../../model/tables.ts';
+import { type Kind, type ObjectOf, tables } from '../../model/tables.ts';
 import { watchOf } from '../../store/watch-queue.ts';
 import type { ApiStore } from '../api-host.ts';
 
 /**
- * For `changing`, only secrets and configs are filtered: names, ports and subnets must be checked against all objects,
+ * For `changing`, only confidential kinds are filtered: names, ports and subnets must be checked against all objects,
  * but a plan must not say whether a guess equals another stack's secret.
  */
 export function filteredStore(store: ApiStore, caller: Caller, purpose: 'reading' | 'changing'): ApiStore {
   const shown = <K extends Kind>(kind: K, object: ObjectOf[K] | undefined): ObjectOf[K] | undefined => {
-    if (!object || (purpose === 'changing' && kind !== 'secret' && kind !== 'config')) return object;
-    return visibleObject(store, caller, kind, object) as ObjectOf[K] | undefined;
+    if (!object || (purpose === 'changing' && !tables[kind].access.isConfidential)) return object;
+    return visibleObject(store, caller, kind, object);
   };
   const allShown = <K extends Kind>(kind: K, objects: readonly ObjectOf[K][]): ObjectOf[K][] =>
     objects.map((object) => shown(kind, object)).filter((object) => object !== undefined);

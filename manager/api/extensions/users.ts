@@ -9,6 +9,9 @@ import type { Cluster } from '../../../proto/objects/objects.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { signUserCertificate } from '../../ca/user-certificates.ts';
 import { isGrant } from '../../model/access/grants.ts';
+import { changeOfUser, findUser, listUsers } from '../../model/access/users.ts';
+import type { Change } from '../../model/change.ts';
+import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
 import { clusterObject } from '../http/lookup.ts';
 import { jsonBody, managedCluster, pathOf, scopeOf } from '../http/request.ts';
@@ -22,8 +25,7 @@ export interface TcpService {
   readonly rootsPem: string;
 }
 
-/** They are all in the cluster's object, which is written as a whole. */
-const mostUsers = 1_000;
+const maxUsers = 10_000;
 const maximumAttempts = 5;
 const yearNs = 365 * 24 * 3600e9;
 
@@ -58,25 +60,22 @@ export function userRoutes(host: ApiHost, tcp: TcpService): Router {
     response.json({ Name, Role, Stacks, Grants });
   });
   routes.get('/users', async (request, response) => {
-    const cluster = clusterObject((await managedCluster(host, request)).store);
-    response.json((cluster.Users ?? []).map((user) => userResponse(cluster, user)));
+    const { store } = await managedCluster(host, request);
+    response.json(listUsers(store).map((user) => userResponse(clusterObject(store), user)));
   });
   routes.post('/users/create', async (request, response) => {
     const body = check<z.infer<typeof createRequest>>(createRequest, jsonBody(request), 'User');
     const { Name } = body;
     const user = { Name, ...checkedRights(body), CreatedAt: new Date(host.clock.now()).toISOString() };
-    const issued = await issue(host, request, tcp, body, ({ Users = [] }) => {
-      if (Users.some((other) => other.Name === Name)) {
+    const issued = await issue(host, request, tcp, body, (view) => {
+      if (findUser(view, 'name', Name)) {
         throw new ShoalError(
           'already-exists',
           `user ${Name} already exists. For a new certificate: shoal user renew ${Name}`,
         );
       }
-      if (Users.length >= mostUsers) {
-        throw new ShoalError(
-          'failed-precondition',
-          `a cluster can have ${mostUsers} users: remove one first`,
-        );
+      if (view.count('user') >= maxUsers) {
+        throw new ShoalError('failed-precondition', `a cluster can have ${maxUsers} users: remove one first`);
       }
       return { ...user, Endpoint: defaultEndpoint(host, tcp) };
     });
@@ -84,17 +83,15 @@ export function userRoutes(host: ApiHost, tcp: TcpService): Router {
   });
   routes.post('/users/:name/renew', async (request, response) => {
     const body = check<z.infer<typeof renewRequest>>(renewRequest, jsonBody(request), 'User');
-    response.json(await issue(host, request, tcp, body, (cluster) => userIn(cluster, request)));
+    response.json(await issue(host, request, tcp, body, (view) => userIn(view, request)));
   });
   routes.post('/users/:name/update', async (request, response) => {
     const rights = checkedRights(check(rightsRequest, jsonBody(request), 'User'));
-    await changeUsers(host, request, (cluster) =>
-      withUser(cluster, { ...userIn(cluster, request), ...rights }),
-    );
+    await saveUser(host, request, (view) => ({ ...userIn(view, request), ...rights }));
     response.status(200).end();
   });
   routes.delete('/users/:name', async (request, response) => {
-    await changeUsers(host, request, (cluster) => withoutUser(cluster, userIn(cluster, request).Name));
+    await commitChange(host, request, (view) => changeOfUser(view, userIn(view, request).Name, undefined));
     response.status(204).end();
   });
   return routes;
@@ -121,42 +118,49 @@ async function issue(
   request: Request,
   tcp: TcpService,
   body: z.infer<typeof renewRequest>,
-  userOf: (cluster: Cluster) => Omit<User, 'Certificate'>,
+  userOf: (view: View) => Omit<User, 'Certificate'>,
 ): Promise<IssuedResponse> {
-  const cluster = clusterObject((await managedCluster(host, request)).store);
+  const { store } = await managedCluster(host, request);
+  const cluster = clusterObject(store);
   const { certificatePem, rootsPem, stored } = await signUserCertificate(
     cluster,
-    { name: userOf(cluster).Name, requestPem: body.Request, lifetimeMs: body.Expiry / 1e6 },
+    { name: userOf(store).Name, requestPem: body.Request, lifetimeMs: body.Expiry / 1e6 },
     { now: host.clock.now(), random: host.random },
   );
-  const issuedIn = (state: Cluster): User => ({
-    ...userOf(state),
+  const user = await saveUser(host, request, (view) => ({
+    ...userOf(view),
     ...(body.Endpoint && { Endpoint: body.Endpoint }),
     Certificate: stored,
-  });
-  await changeUsers(host, request, (state) => withUser(state, issuedIn(state)));
+  }));
   const notServed =
     'this manager has no tcp:// host, so docker and shoal can\'t connect to it as this user yet. Put "host": ["unix:///run/shoal/shoal.sock", "tcp://0.0.0.0:2376"] into /etc/shoal/shoald.json and restart shoald';
   return {
-    ...userResponse(cluster, issuedIn(cluster)),
+    ...userResponse(cluster, user),
     Certificate: certificatePem,
     TrustRoot: rootsPem + tcp.rootsPem,
     Warnings: tcp.address === undefined && body.Endpoint === undefined ? [notServed] : [],
   };
 }
 
-async function changeUsers(
+async function saveUser(host: ApiHost, request: Request, userOf: (view: View) => User): Promise<User> {
+  let user: User | undefined;
+  await commitChange(host, request, (view) => {
+    user = userOf(view);
+    return changeOfUser(view, user.Name, user);
+  });
+  return user!;
+}
+
+/** Computes the change again when another one came first. */
+async function commitChange(
   host: ApiHost,
   request: Request,
-  usersOf: (cluster: Cluster) => User[],
+  changeOf: (view: View) => Change,
 ): Promise<void> {
   for (let attempt = 1; ; attempt += 1) {
     const managed = await managedCluster(host, request);
-    const cluster = clusterObject(managed.store);
     try {
-      await managed.propose([
-        { op: 'update', kind: 'cluster', object: { ...cluster, Users: usersOf(cluster) } },
-      ]);
+      await managed.propose([changeOf(managed.store)]);
       return;
     } catch (error) {
       if (!isShoalError(error, 'out-of-sequence') || attempt === maximumAttempts) throw error;
@@ -164,19 +168,11 @@ async function changeUsers(
   }
 }
 
-function userIn({ Users }: Cluster, request: Request): User {
+function userIn(view: View, request: Request): User {
   const name = pathOf(request, 'name');
-  const user = Users?.find(({ Name }) => Name === name);
+  const user = findUser(view, 'name', name);
   if (!user) throw new ShoalError('not-found', `user ${name} not found`);
   return user;
-}
-
-function withoutUser({ Users = [] }: Cluster, name: string): User[] {
-  return Users.filter(({ Name }) => Name !== name);
-}
-
-function withUser(cluster: Cluster, user: User): User[] {
-  return [...withoutUser(cluster, user.Name), user];
 }
 
 /** The listener's address; the advertised one for a listener on all addresses. */

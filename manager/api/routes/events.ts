@@ -6,6 +6,7 @@ import { type Request, type Response, Router } from 'express';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ClusterEvent } from '../../model/store-event.ts';
+import { kinds, tables } from '../../model/tables.ts';
 import type { ApiHost, ApiStore } from '../api-host.ts';
 import {
   type EngineEventQuery,
@@ -50,7 +51,7 @@ interface EventMessage {
 
 /** Filters that name an object of one type. Events of other types don't match them. */
 const nameFilters = [
-  ...['service', 'node', 'network', 'secret', 'config'],
+  ...kinds.filter((kind) => tables[kind].events),
   ...['container', 'image', 'volume', 'plugin', 'daemon'],
 ];
 

@@ -1,11 +1,12 @@
 /** /nodes */
 import { type Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
-import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
+import { daemonVersionLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode, NodeAvailability, NodeRole, NodeSpec } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Change } from '../../model/change.ts';
+import { requireManagerRelease } from '../../model/feature-version.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
 import {
@@ -86,6 +87,7 @@ async function updateNode(host: ApiHost, request: Request): Promise<void> {
   const cluster = await managedCluster(host, request);
   const node = lookupNode(cluster, pathOf(request, 'id'));
   if (node.Spec.Role === 'manager' && Role === 'worker') checkDemotion(cluster.store, node);
+  if (node.Spec.Role === 'worker' && Role === 'manager') checkPromotion(cluster.store, node);
   const Spec: NodeSpec = { ...spec, Role, Availability };
   await commit(cluster, [
     { op: 'update', kind: 'node', object: { ...node, Spec, Version: { Index: version } } },
@@ -96,6 +98,12 @@ function readWord<T extends string>(field: string, value: string, words: readonl
   const word = words.find((candidate) => candidate === value.toLowerCase());
   if (word === undefined) throw new ShoalError('invalid-argument', `invalid ${field}: "${value}"`);
   return word;
+}
+
+/** Throws when the node's shoald is too old. A Docker Engine may be promoted, but remains a worker. */
+function checkPromotion(view: View, { ID, Description: { Hostname, Engine } }: ClusterNode): void {
+  if (Engine.Labels[engineIdLabel] === undefined) return;
+  requireManagerRelease(view, `node ${Hostname || ID}`, Engine.Labels[daemonVersionLabel]);
 }
 
 /**
@@ -134,6 +142,7 @@ export function replacement(view: View, node: ClusterNode, replaced: ClusterNode
   if (node.Description.Engine.Labels[engineIdLabel] === undefined) {
     refuse(`${name} is a Docker Engine, which can be a worker only`);
   }
+  checkPromotion(view, node);
   const successor = view.list('node').find((one) => one.Private.Replaces === replaced.ID);
   if (successor) {
     const successorName = successor.Description.Hostname || successor.ID;

@@ -16,7 +16,7 @@ import type { Change } from '../change.ts';
 import { networkOfTarget } from '../networks/network-attachment.ts';
 import { withoutNumber } from '../services/config-secret-versions.ts';
 import { referencesOf } from '../services/object-references.ts';
-import { type AnyObject, type Kind, nameOf } from '../tables.ts';
+import { type AnyObject, type Kind, nameOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
 import { hostAccessOfNetwork, hostAccessOfService, type Need } from './grants.ts';
 import { grantFor, hasStack, outsideOfStacks, stackOf, stackOfName } from './ownership.ts';
@@ -78,7 +78,7 @@ export function missingGrant(
 function refusalOfChange(view: View, caller: Caller, change: Change): string | undefined {
   const { kind } = change;
   if (caller.Role === 'view') return needsRole(caller, `changing a ${kind}`, 'deploy');
-  if (kind === 'cluster' || kind === 'node') return needsRole(caller, `changing a ${kind}`, 'admin');
+  if (!tables[kind].access.stackOf) return needsRole(caller, `changing a ${kind}`, 'admin');
   const { before, after } = statesOf(view, change);
   // Both, so that a label moves nothing into the caller's stacks or out of them.
   for (const object of [before, after]) {
@@ -89,7 +89,7 @@ function refusalOfChange(view: View, caller: Caller, change: Change): string | u
     if (!hasStack(caller, stack))
       return outsideOfStacks(caller, `${kind} ${nameOf(kind, object as never) ?? object.ID}`, stack);
   }
-  if (!after || kind === 'task' || kind === 'revision' || kind === 'stack') return undefined;
+  if (!after || !tables[kind].uniqueName || kind === 'stack') return undefined;
   const name = withoutNumber(nameOf(kind, after as never) ?? '');
   const refusal = refusalOfName(view, caller, kind, name);
   if (refusal !== undefined) return refusal;

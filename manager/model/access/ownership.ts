@@ -1,20 +1,15 @@
 /** Which stack an object or a name belongs to, and whether that is one of a user's. */
 import type { Caller } from '../../../proto/objects/access.ts';
-import { type Labels, stackLabel, type Task } from '../../../proto/objects/objects.ts';
+import { stackLabel } from '../../../proto/objects/objects.ts';
 import { withoutNumber } from '../services/config-secret-versions.ts';
-import { type AnyObject, type Kind, nameOf } from '../tables.ts';
+import { type Kind, type ObjectOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
+import { findUser } from './users.ts';
 
 /** The stack of an object; undefined outside of stacks. */
-export function stackOf(view: View, kind: Kind, object: AnyObject): string | undefined {
-  if (kind === 'cluster' || kind === 'node') return undefined;
-  if (kind === 'stack') return nameOf(kind, object as never);
-  // Tasks outlive their service for a moment.
-  const labelled =
-    'ServiceID' in object
-      ? (view.get('service', object.ServiceID) ?? view.get('revision', (object as Task).RevisionID) ?? object)
-      : object;
-  return (labelled as { Spec?: { Labels: Labels } }).Spec?.Labels[stackLabel] || undefined;
+export function stackOf<K extends Kind>(view: View, kind: K, object: ObjectOf[K]): string | undefined {
+  const { access } = tables[kind];
+  return access.stackOf ? access.stackOf(object, view) : undefined;
 }
 
 export function hasStack({ Stacks }: Caller, stack: string | undefined): boolean {
@@ -31,11 +26,10 @@ export function grantFor(kind: string, name: string): string {
  * is of `shop_eu` if there is such a stack, else of `shop`.
  */
 export function stackOfName(view: View, name: string): string | undefined {
-  const users = view.cluster()?.Users ?? [];
   for (let end = name.lastIndexOf('_'); end > 0; end = name.lastIndexOf('_', end - 1)) {
     const stack = name.slice(0, end);
     const isKnown =
-      users.some(({ Stacks }) => Stacks.includes(stack)) || view.find('service', 'stack', stack).length > 0;
+      findUser(view, 'stack', stack) !== undefined || view.find('service', 'stack', stack).length > 0;
     if (isKnown) return stack;
   }
   return undefined;

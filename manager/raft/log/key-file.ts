@@ -4,6 +4,7 @@
  */
 import { pack, unpack } from 'msgpackr';
 import { lockedMessage, parseUnlockKey } from '../../../proto/pki/credentials.ts';
+import { linkVersions } from '../../../proto/rpc/link-version.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Random } from '../../../proto/runtime/runtime.ts';
 import { refuseNewerFormat } from '../../../proto/runtime/stored-format.ts';
@@ -21,7 +22,7 @@ import { damageRecoverySteps } from './segment.ts';
 
 /** The file's content: the key ring, or the key ring sealed under the unlock key. */
 interface KeyFile {
-  readonly format: 1;
+  readonly format: number;
   readonly plain?: KeyRing;
   readonly sealed?: Uint8Array;
 }
@@ -52,11 +53,12 @@ export async function sealKeyFile(
     current: dataKeys.current,
     keys: [...dataKeys.keys].map(([number, key]) => ({ number, key: Buffer.from(key) })),
   };
-  let file: KeyFile = { format: 1, plain: ring };
+  const { format = 1 } = dataKeys;
+  let file: KeyFile = { format, plain: ring };
   if (unlockKey !== undefined) {
     const key = parseUnlockKey(unlockKey);
     file = {
-      format: 1,
+      format,
       sealed: sealWith(key, unlockKeyNumber, random.bytes(nonceBytes), pack(ring), keyFileName),
     };
   }
@@ -72,7 +74,11 @@ export function withNewDataKey(dataKeys: DataKeys, random: Random): DataKeys {
   while (dataKeys.keys.has(number) && number !== dataKeys.current) number = (number + 1) % 256;
   if (number === dataKeys.current)
     throw new ShoalError('failed-precondition', 'all 256 data keys are in use');
-  return { current: number, keys: new Map([...dataKeys.keys, [number, random.bytes(keyBytes)]]) };
+  return {
+    ...dataKeys,
+    current: number,
+    keys: new Map([...dataKeys.keys, [number, random.bytes(keyBytes)]]),
+  };
 }
 
 /**
@@ -105,14 +111,15 @@ export async function openKeyFile(disk: Disk, unlockKey?: string): Promise<DataK
       throw new ShoalError('locked', lockedMessage, { cause: error, details: { reason: 'wrong-key' } });
     }
   }
-  return { current: ring.current, keys: new Map(ring.keys.map(({ number, key }) => [number, key])) };
+  const keys = new Map(ring.keys.map(({ number, key }) => [number, key]));
+  return { current: ring.current, keys, ...(file.format > 1 && { format: file.format }) };
 }
 
 async function readKeyFile(disk: Disk): Promise<KeyFile> {
   try {
     const file = unpack(await disk.read(keyFileName)) as KeyFile;
-    refuseNewerFormat(keyFileName, file.format);
-    if (file.format === 1 && (file.plain !== undefined || file.sealed !== undefined)) return file;
+    refuseNewerFormat(keyFileName, file.format, Math.max(...linkVersions));
+    if (file.format >= 1 && (file.plain !== undefined || file.sealed !== undefined)) return file;
   } catch (error) {
     throw isShoalError(error) ? error : damagedKeyFile(error);
   }

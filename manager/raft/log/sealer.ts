@@ -28,6 +28,11 @@ export const sealOverheadBytes = 1 + nonceBytes + sealTagBytes;
  * the object in place, and a running sealer follows.
  */
 export interface DataKeys {
+  /**
+   * The format number of their file; absent: 1. It follows the cluster's feature version, so that an older release
+   * refuses the directory instead of skipping the entries that it doesn't know.
+   */
+  readonly format?: number;
   readonly current: number;
   readonly keys: ReadonlyMap<number, Uint8Array>;
 }

@@ -77,9 +77,13 @@ export class MemberActivity {
   }
 
   /** A member's reachability for RaftStatus. */
-  reachabilityOf(member: Member): Pick<MemberStatus, 'isActive' | 'incompatibility'> {
-    const incompatibility = this.#settings.transport.incompatibility?.(member);
-    return { isActive: this.isReachable(member), incompatibility };
+  reachabilityOf(member: Member): Pick<MemberStatus, 'isActive' | 'incompatibility' | 'linkVersion'> {
+    const { transport } = this.#settings;
+    return {
+      isActive: this.isReachable(member),
+      incompatibility: transport.incompatibility?.(member),
+      linkVersion: transport.linkVersion?.(member),
+    };
   }
 
   quorumView(): QuorumView {

@@ -95,7 +95,19 @@ export class Peer {
     return this.#connection.kind === 'open' && this.#connection.isEstablished;
   }
 
+  /** The version of the present link; undefined while the other side has accepted none. */
+  get linkVersion(): number | undefined {
+    const connection = this.#connection;
+    return connection.kind === 'open' && connection.isEstablished ? connection.link.version : undefined;
+  }
+
   send(messages: readonly Message[]): void {
+    const version = this.linkVersion;
+    // The cluster's feature version has risen since the link was opened.
+    if (version !== undefined && !this.#options.release.linkVersions.includes(version)) {
+      if (this.#connection.kind === 'open') this.#connection.link.destroy();
+      return;
+    }
     let frames = messages;
     if (messages.some(({ type }) => type === 'MsgSnap')) {
       frames = messages.filter(({ type }) => type !== 'MsgSnap');

@@ -186,6 +186,8 @@ function linkHandler(node: RaftNode, peers: Peers, options: RaftServicesOptions)
       frame: (bytes) => {
         if (isRefused) return;
         try {
+          // The cluster's feature version may have risen since the link was opened.
+          if (!release.linkVersions.includes(link.version!)) throw noCommonVersion(release);
           const frame = decodeFrame(bytes);
           if (frame.kind === 'requests') for (const request of frame.requests) requestHandler.handle(request);
           if (frame.kind !== 'messages') return;

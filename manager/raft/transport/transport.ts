@@ -103,6 +103,10 @@ class GrpcPeers implements Peers {
     return this.#peers.get(member.raftId)?.isConnected === true;
   }
 
+  linkVersion(member: Member): number | undefined {
+    return this.#peers.get(member.raftId)?.linkVersion;
+  }
+
   incompatibility(member: Member): string | undefined {
     return this.#peers.get(member.raftId)?.incompatibility;
   }

@@ -11,6 +11,7 @@ import type { NodeRole } from '../../../proto/objects/objects.ts';
 import { formatJoinToken, newUnlockKey, parseJoinToken } from '../../../proto/pki/credentials.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, silentLog } from '../../../proto/runtime/runtime.ts';
+import { packageVersion } from '../../../proto/runtime/version.ts';
 import { TestAuthority } from '../../manager/ca/authority.ts';
 import { settle } from '../../simulation/effects/clock.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
@@ -53,7 +54,7 @@ describe('identity of an agent', () => {
       clock,
       random: seededRandom(seed),
       log: silentLog,
-      version: '0.1.0',
+      version: packageVersion(),
       managers: () => managers,
     });
     made.push(identity);
@@ -145,7 +146,7 @@ describe('identity of an agent', () => {
       clock,
       random: seededRandom(1),
       log: silentLog,
-      version: '0.1.0',
+      version: packageVersion(),
       managers: () => managers,
     });
     try {

@@ -92,5 +92,5 @@ function snapshotOf(): Promise<Uint8Array> {
   };
   const listed = (kind: string) => ofKind[kind] ?? [];
   const claims = { lastVxlanId: 0, last: [], resting: [] };
-  return new BufferAssembler(realClock, new SnapshotChunks(1, listed, [], claims)).whole();
+  return new BufferAssembler(realClock, new SnapshotChunks(1, 1, listed, [], claims)).whole();
 }

@@ -7,7 +7,8 @@ import { fileURLToPath } from 'node:url';
 import { clearRunDirectory } from '../../../cli/daemon/directory/run-directory.ts';
 import { freePort, waitFor } from '../../../deploy/demo/local-daemon.ts';
 
-const programs = join(dirname(fileURLToPath(import.meta.url)), '..', '..', '..', 'cli');
+/** The directory with the programs of this build. */
+export const programs = join(dirname(fileURLToPath(import.meta.url)), '..', '..', '..', 'cli');
 const startBoundMs = 60_000;
 const commandBoundMs = 30_000;
 
@@ -26,9 +27,10 @@ export function runProgram(
     readonly env?: Record<string, string>;
     /** Sent once standard error matches. */
     readonly interruptAt?: RegExp;
+    readonly programs?: string;
   } = {},
 ): Promise<Result> {
-  const child = spawn(process.execPath, [join(programs, `${name}.js`), ...args], {
+  const child = spawn(process.execPath, [join(options.programs ?? programs, `${name}.js`), ...args], {
     env: { ...process.env, NO_COLOR: '1', ...options.env },
   });
   let stdout = '';
@@ -64,6 +66,8 @@ export class TestDaemon {
   readonly port: number;
   readonly metricsPort: number;
   readonly #env: Record<string, string>;
+  /** Those of another release, if it is to run that from its next start on. */
+  programs = programs;
   #launcher = process.execPath;
   #process: ChildProcess | undefined;
 
@@ -81,6 +85,12 @@ export class TestDaemon {
     this.#env = env;
   }
 
+  /** Creates a directory for a daemon, which `run` starts. */
+  static async create(name: string, env: Record<string, string> = {}): Promise<TestDaemon> {
+    const folder = mkdtempSync(join(tmpdir(), 'shoal-cli-'));
+    return new TestDaemon(name, folder, await freePort(), await freePort(), env);
+  }
+
   /** Creates a directory and starts a daemon in it. `env` is added to its environment; `launcher` replaces Node. */
   static async start(
     name: string,
@@ -88,8 +98,7 @@ export class TestDaemon {
     env: Record<string, string> = {},
     launcher = process.execPath,
   ): Promise<TestDaemon> {
-    const folder = mkdtempSync(join(tmpdir(), 'shoal-cli-'));
-    const daemon = new TestDaemon(name, folder, await freePort(), await freePort(), env);
+    const daemon = await TestDaemon.create(name, env);
     daemon.#launcher = launcher;
     try {
       await daemon.run(flags);
@@ -133,7 +142,7 @@ export class TestDaemon {
   /** Starts the program (again) and waits for its socket to be served. */
   async run(flags: readonly string[] = []): Promise<void> {
     const log = openSync(join(this.folder, 'log'), 'a');
-    const child = spawn(this.#launcher, [join(programs, 'shoald.js'), ...this.flags, ...flags], {
+    const child = spawn(this.#launcher, [join(this.programs, 'shoald.js'), ...this.flags, ...flags], {
       stdio: ['ignore', 'ignore', log],
       env: { ...process.env, ...this.#env },
     });
@@ -164,7 +173,7 @@ export class TestDaemon {
 
   /** The client, pointed at this daemon. */
   shoal(...args: string[]): Promise<Result> {
-    return runProgram('shoal', ['-H', `unix://${this.socket}`, ...args]);
+    return runProgram('shoal', ['-H', `unix://${this.socket}`, ...args], { programs: this.programs });
   }
 
   /** The same, interrupted as by Ctrl-C once its standard error matches `at`. */
@@ -174,7 +183,7 @@ export class TestDaemon {
 
   /** The same, with something on standard input. */
   shoalWith(input: string, ...args: string[]): Promise<Result> {
-    return runProgram('shoal', ['-H', `unix://${this.socket}`, ...args], { input });
+    return runProgram('shoal', ['-H', `unix://${this.socket}`, ...args], { input, programs: this.programs });
   }
 
   /** The trimmed standard output of a command that must succeed. */

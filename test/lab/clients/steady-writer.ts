@@ -8,7 +8,7 @@ const pauseMs = 20;
 
 /**
  * Creates one small config after the other through its own manager. It tries the next manager when nothing listens at
- * its own or that one is shutting down. When a connection broke, or the manager said that the outcome is unknown, the
+ * its own or that one is shutting down or locked. When a connection broke, or the manager said that the outcome is unknown, the
  * config may exist already: "already exists" then counts as success. Everything else is a failure.
  */
 export class SteadyWriter {
@@ -62,7 +62,8 @@ export class SteadyWriter {
           ['ECONNRESET', 'EPIPE'].includes(code) || (isEnding && /was made|is unknown/.test(words));
         if (isLeftOpen) this.leftOpen += 1;
         isOpen ||= isLeftOpen;
-        if (!isLeftOpen && !isEnding && !['ENOENT', 'ECONNREFUSED'].includes(code)) break;
+        const isLocked = /needs to be unlocked/.test(words);
+        if (!isLeftOpen && !isEnding && !isLocked && !['ENOENT', 'ECONNREFUSED'].includes(code)) break;
       }
     }
     return refusals.join('; ');

@@ -287,6 +287,7 @@ export class TestHost implements ApiHost {
       DefaultAddrPool: [],
       SubnetSize: 24,
       DataPathPort: 4789,
+      FeatureVersion: 2,
       JoinTokens: { Worker: 'SWMTKN-1-w', Manager: 'SWMTKN-1-m' },
       Private: { CaKeyPem: 'TOP-SECRET-CA-KEY', NetworkKeys: [] },
     };

@@ -11,9 +11,10 @@ import { makeRequest } from '../../../proto/pki/x509.ts';
 import { createChannel, fetchUnverifiedRoot, type NodeIdentity } from '../../../proto/rpc/grpc.ts';
 import type { ErrorCode } from '../../../proto/runtime/errors.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
+import { packageVersion } from '../../../proto/runtime/version.ts';
 import { TestAuthority } from './authority.ts';
 
-const ours = { metadata: { [versionMetadataKey]: '0.1.0' } };
+const ours = { metadata: { [versionMetadataKey]: packageVersion() } };
 
 describe('certificate service', () => {
   let authority: TestAuthority;
@@ -221,7 +222,7 @@ describe('certificate service', () => {
         },
         requestPem: (await makeRequest()).requestPem,
         availability: 'active' as const,
-        isShoal: true,
+        release: packageVersion(),
       });
       const other = await request();
       let meanwhile = async () => {
@@ -266,7 +267,7 @@ describe('certificate service', () => {
       });
       const applicant = { kind: 'member', nodeId, clusterId: cluster.ID, certificateDigest: '' } as const;
       const { requestPem } = await makeRequest();
-      const asked = slow.issue({ applicant, requestPem, availability: 'active', isShoal: true });
+      const asked = slow.issue({ applicant, requestPem, availability: 'active', release: packageVersion() });
       await assert.rejects(asked, { code: 'unavailable', message: /was changed 10 times.*try again/ });
     });
 
@@ -358,7 +359,7 @@ describe('certificate service', () => {
           },
           requestPem: (await makeRequest()).requestPem,
           availability: 'active',
-          isShoal: true,
+          release: packageVersion(),
         }),
         /belongs to another cluster/,
       );

@@ -15,6 +15,7 @@ import { leadsToRoots, readNodeCertificate, rootDigestOf } from '../../../proto/
 import { parseJoinToken } from '../../../proto/pki/credentials.ts';
 import { tlsInfoOf } from '../../../proto/pki/x509.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
+import { packageVersion } from '../../../proto/runtime/version.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { TestAuthority } from './authority.ts';
 
@@ -50,7 +51,7 @@ describe('rotation of the root', () => {
       clock: authority.clock,
       random,
       log: silentLog,
-      version: '0.1.0',
+      version: packageVersion(),
       managers: () => [authority.address],
     });
     agents.push(identity);

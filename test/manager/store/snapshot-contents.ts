@@ -1,6 +1,8 @@
 /** The contents of a snapshot, regardless of its pieces: equal for equal stores, whose bytes may differ. */
+
 import { createHash } from 'node:crypto';
 import { Unpackr } from 'msgpackr';
+import { featureVersionOf } from '../../../manager/model/feature-version.ts';
 import { type AnyObject, type Kind, kinds } from '../../../manager/model/tables.ts';
 import { SnapshotChunks, type SnapshotPart, snapshotParts } from '../../../manager/store/snapshot-format.ts';
 import type { Store } from '../../../manager/store/store.ts';
@@ -41,5 +43,7 @@ export function writtenAnew(store: Store): Uint8Array {
     const run = { size: objects.length, encoded: undefined, values: () => objects, keepEncoded: () => {} };
     return objects.length > 0 ? [run] : [];
   };
-  return Buffer.concat([...new SnapshotChunks(store.index, listed, rest.events, rest.claims)]);
+  return Buffer.concat([
+    ...new SnapshotChunks(store.index, featureVersionOf(store), listed, rest.events, rest.claims),
+  ]);
 }

@@ -216,7 +216,7 @@ describe('manager/store/snapshot-format', () => {
     const before = contents(store);
     const runs = [{ size: 2, encoded: undefined, values: () => [many[7]!, many[7]!], keepEncoded: () => {} }];
     const claims = { lastVxlanId: 0, last: [], resting: [] };
-    const twice = new SnapshotChunks(5, (kind) => (kind === 'secret' ? runs : []), [], claims);
+    const twice = new SnapshotChunks(5, 1, (kind) => (kind === 'secret' ? runs : []), [], claims);
     assert.throws(
       () => store.restore(5, Buffer.concat([...twice])),
       (error) => isShoalError(error, 'corrupted') && error.message.includes('s7 is there twice'),

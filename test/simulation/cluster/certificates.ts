@@ -3,6 +3,7 @@
  * random numbers and real time. The product's own code decides who gets one, when it is renewed and whether an
  * expired node may re-enrol. A certificate's validity is checked against the clock of the process that reads it.
  */
+
 import type { AgentIdentityOptions, IdentityCalls } from '../../../agent/identity/identity-options.ts';
 import type { Authority } from '../../../manager/ca/certificate-issuer.ts';
 import type { Manager } from '../../../manager/manager.ts';
@@ -11,6 +12,7 @@ import type { Cluster, NodeRole } from '../../../proto/objects/objects.ts';
 import { isInTime, type NodeCertificate } from '../../../proto/pki/certificate.ts';
 import { type NodeIdentity, noCertificate } from '../../../proto/rpc/grpc.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { packageVersion } from '../../../proto/runtime/version.ts';
 import type { Endpoint } from '../effects/network.ts';
 import type { ManagerDirectory, RunningManager } from './manager-directory.ts';
 
@@ -153,7 +155,12 @@ export function identityCalls(
           token === '' && isVerified
             ? ({ kind: 'member', ...memberOf(identity) } as const)
             : ({ kind: 'joiner', token } as const);
-        const nodeId = await certificates.issue({ applicant, requestPem, availability, isShoal: true });
+        const nodeId = await certificates.issue({
+          applicant,
+          requestPem,
+          availability,
+          release: packageVersion(),
+        });
         const { certificatePem, requestPem: echoed } = await certificates.status(nodeId);
         if (echoed !== requestPem) throw new ShoalError('unavailable', 'another request was faster');
         return { certificatePem, keyPem, rootsPem: '' };

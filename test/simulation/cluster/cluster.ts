@@ -3,12 +3,14 @@
  * and from one seed. It starts managers and agents as the daemon does. Faults come from events/faults.ts, users'
  * requests from events/workload.ts.
  */
+
 import { type Manager, newRaftId } from '../../../manager/manager.ts';
 import { type Change, newMeta } from '../../../manager/model/change.ts';
 import type { Member, RaftStart } from '../../../manager/raft/raft-node.ts';
 import type { ConfigId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Config } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { packageVersion } from '../../../proto/runtime/version.ts';
 import { emptyDescription } from '../../manager/dispatcher/cluster.ts';
 import { placeOldFormat } from '../../manager/formats/formats.ts';
 import { makeCluster } from '../../manager/orchestrator/world/objects.ts';
@@ -407,7 +409,7 @@ export class SimulatedCluster implements ClusterView {
     const joined = this.ask(this.machine(leader.machine), async (manager) => {
       // TLS refuses a manager whose certificate has expired. It has to renew that first.
       if (machine.identity) refuseClient(machine.identity, leader.process);
-      return manager.admit(machine.nodeId, machine.address);
+      return manager.admit(machine.nodeId, machine.address, packageVersion());
     }).then(async ({ raftId, members }) => {
       if (machine.isOff || machine.hasLog || history !== this.#histories) return;
       const self = { raftId, nodeId: machine.nodeId, address: machine.address };

@@ -2,12 +2,14 @@
  * What an operator does about nodes that were removed, or whose certificate expired too long ago: they leave, join
  * again with a token, and the old node is removed.
  */
+
 import { nodeIdLabel } from '../../../agent/engine/container-spec.ts';
 import { removal } from '../../../manager/api/routes/nodes.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Cluster, NodeRole } from '../../../proto/objects/objects.ts';
 import type { NodeIdentity } from '../../../proto/rpc/grpc.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
+import { packageVersion } from '../../../proto/runtime/version.ts';
 import { certificateText } from './certificates.ts';
 import type { ClusterView } from './cluster-view.ts';
 import type { Machine } from './machine.ts';
@@ -90,7 +92,7 @@ export class Rejoining {
         applicant: { kind: 'joiner', token },
         requestPem,
         availability: 'active',
-        isShoal: true,
+        release: packageVersion(),
       });
       return (await manager.certificates.status(nodeId)).certificatePem;
     });

@@ -2,8 +2,10 @@
 import assert from 'node:assert/strict';
 import { registerPeer } from '../../../../manager/api/access/connections.ts';
 import { type Api, createApi } from '../../../../manager/api/server.ts';
-import type { AuditRecord, Caller, User } from '../../../../proto/objects/access.ts';
+import { changeOfUser } from '../../../../manager/model/access/users.ts';
+import type { AuditRecord, Caller } from '../../../../proto/objects/access.ts';
 import { stackLabel } from '../../../../proto/objects/objects.ts';
+import { testUser } from '../../model/test-user.ts';
 import { type Answer, TestApi, TestHost, testTask } from '../host.ts';
 
 export const base64 = (text: string) => Buffer.from(text).toString('base64');
@@ -91,10 +93,7 @@ export class TwoStacks {
   /** Creates a user. Its connections are registered as the TLS listener would. */
   user(rights: Partial<Caller>): Promise<TestApi> {
     const { Name = 'ci', Role = 'deploy', Stacks = [], Grants = [] } = rights;
-    const Certificate = { Fingerprint: Name, ExpiresAt: '2027-01-01T00:00:00Z', IssuerPublicKey: '' };
-    const user: User = { Name, Role, Stacks, Grants, CreatedAt: '', Endpoint: 'm1:2376', Certificate };
-    const { ID, Users = [] } = this.host.store.cluster()!;
-    this.host.apply([{ op: 'merge', kind: 'cluster', id: ID, fields: { Users: [...Users, user] } }]);
+    this.host.apply([changeOfUser(this.host.store, Name, { ...testUser(Name), Role, Stacks, Grants })]);
     return this.#client({
       ...this.#api,
       hijack: (connection, first) => {

@@ -1,6 +1,6 @@
 /**
  * Upgrades a cluster from the previous release host by host, by the steps of docs/upgrade.md, while a service answers
- * requests, tasks look up names and clients change the cluster. No request and no change may fail, and no container may be restarted.
+ * requests, tasks look up names and clients change the cluster. The cluster has users, a secret and autolock. No request and no change may fail, and no container may be restarted.
  */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -31,9 +31,21 @@ const replicas = 10;
 const requestsPerSecond = 40;
 const keptConnections = 8;
 const boundMs = 90_000;
+const password = 'stored by the previous release';
 /** A task on each node that looks up a service and an external name five times a second, and logs each result. */
 const lookingUp = [
-  ...['--mode', 'global', '--network', 'app', '--init', 'glibc-client:lab', 'sh', '-c'],
+  ...[
+    '--mode',
+    'global',
+    '--network',
+    'app',
+    '--secret',
+    'password',
+    '--init',
+    'glibc-client:lab',
+    'sh',
+    '-c',
+  ],
   'while :; do resolve web >/dev/null && resolve outside.test >/dev/null && echo found || date -u >&2; sleep 0.2; done',
 ];
 
@@ -43,6 +55,7 @@ describe('lab: an upgrade from the previous release', function () {
   let folder: string | undefined;
   let previous: string;
   let managers: LabHost[];
+  let unlockKey: string;
 
   before(async function () {
     const missing = labMissing();
@@ -62,6 +75,10 @@ describe('lab: an upgrade from the previous release', function () {
     await first.shoal('swarm', 'update', '--dispatcher-heartbeat', '5s');
     await first.shoal('network', 'create', '-d', 'overlay', 'app');
     await sendSnapshots(first);
+    await first.shoal('swarm', 'update', '--autolock');
+    unlockKey = (await first.shoal('swarm', 'unlock-key', '-q')).stdout;
+    await first.shoalWithInput(password, 'secret', 'create', 'password', '-');
+    await createUser(first, 'before');
     await first.shoal(
       ...['service', 'create', '--name', 'web', '--replicas', String(replicas), '--publish', '8080:80'],
       ...['--network', 'app', '--detach', ...httpServer.flags, 'busybox:lab', ...httpServer.command],
@@ -85,6 +102,17 @@ describe('lab: an upgrade from the previous release', function () {
     await clientOf(manager).post('/swarm/update', { ...Spec, Raft }, { version: String(Version.Index) });
   }
 
+  async function createUser(manager: LabHost, Name: string): Promise<void> {
+    const { requestPem } = await makeRequest();
+    await clientOf(manager).post('/users/create', { Name, Role: 'view', Request: requestPem });
+  }
+
+  const usersAt = async (manager: LabHost): Promise<string[]> =>
+    (await clientOf(manager).get<{ Name: string }[]>('/users')).map(({ Name }) => Name);
+
+  const featureVersionAt = async (manager: LabHost): Promise<number> =>
+    (await clientOf(manager).get<Cluster>('/swarm')).FeatureVersion ?? 1;
+
   const snapshotsTaken = (host: LabHost): number =>
     readFileSync(host.logPath, 'utf8').split('from a snapshot of the leader').length - 1;
 
@@ -104,6 +132,7 @@ describe('lab: an upgrade from the previous release', function () {
     }
     await host.killShoald('SIGTERM');
     await host.startShoald();
+    if (host === observer) await host.shoalWithInput(unlockKey, 'swarm', 'unlock');
     const version = release === previous ? previousVersion : packageVersion();
     await waitFor(`${host.name} to be back, and all nodes and managers with it`, boundMs, async () => {
       const nodes = await nodesSeenBy(observer);
@@ -166,38 +195,52 @@ describe('lab: an upgrade from the previous release', function () {
     const failed = (logs: Output[]) => logs.map(({ stderr }) => stderr);
     const expected = failed(lookUpsBefore);
     let results: LoadResult[];
-    let last = managers[0]!;
+    let returned: LabHost | undefined;
     try {
       // An agent of this release with managers of the previous one. The other worker has the opposite combination.
       await install(repositoryRoot, lab.host(4));
       await reachesWeb('early');
-      const leaders: string[] = [];
-      for (const waiting = new Set(managers); waiting.size > 0; waiting.delete(last)) {
-        const leader = await leading();
-        last = [...waiting].find((host) => host !== leader) ?? leader;
-        leaders.push(await install(repositoryRoot, last));
-        assert.deepEqual(await lacking(last), []);
+      const last = await leading();
+      const upgraded = managers.filter((host) => host !== last);
+      for (const host of upgraded) {
+        assert.equal(await install(repositoryRoot, host), previous, 'the previous release leads this one');
+        assert.deepEqual(await lacking(host), []);
       }
-      assert.equal(leaders[0], previous, 'the previous release led this one');
+      assert.equal(await install(previous, last), repositoryRoot, 'this release leads the previous one');
       // These tasks start under both releases, and one of them then goes back to the previous release.
       await create(last, 'late', ...lookingUp);
       await waitForRunning(last, 'late', lab.hosts.length);
       await reachesWeb('late');
       assert.deepEqual(failed(await lookUps('early')), expected);
-      // The way back, to a log that this release wrote, under a leader of this release.
-      const { requestPem } = await makeRequest();
-      await clientOf(last).post('/users/create', { Name: 'ci', Role: 'view', Request: requestPem });
-      const snapshots = snapshotsTaken(last);
+      // The way back is open while one manager is not upgraded: to a log that this release wrote.
+      const leader = await leading();
+      returned = upgraded.find((host) => host !== leader)!;
+      await createUser(returned, 'during');
+      const snapshots = snapshotsTaken(returned);
       const leftOpenBefore = leftOpen();
-      assert.equal(await install(previous, last), repositoryRoot, 'this release leads the previous one');
+      assert.equal(await install(previous, returned), repositoryRoot);
       assert.equal(leftOpen(), leftOpenBefore, 'this release answers what is under way before it ends');
-      assert.deepEqual(await lacking(last), []);
-      assert.ok(snapshotsTaken(last) > snapshots, 'the previous release took a snapshot of this one');
+      assert.deepEqual(await lacking(returned), []);
+      assert.ok(snapshotsTaken(returned) > snapshots, 'the previous release took a snapshot of this one');
+      assert.deepEqual(await usersAt(returned), ['before', 'during']);
       await reachesWeb('late');
       // The previous release writes the cluster's object, and must keep what this release has stored in it.
-      await sendSnapshots(last);
+      await sendSnapshots(returned);
+      await install(repositoryRoot, returned);
+      assert.equal(await featureVersionAt(returned), 1);
       await install(repositoryRoot, last);
-      assert.match((await last.shoal('user', 'ls')).stdout, /^ci +view/m);
+      await waitFor('feature version 2', boundMs, async () => (await featureVersionAt(last)) === 2);
+      await createUser(last, 'after');
+      for (const host of managers) assert.deepEqual(await usersAt(host), ['before', 'during', 'after']);
+      // A worker of the previous release gets its secret from managers with the new feature version.
+      await last.shoal('service', 'update', '--force', '--update-parallelism', '0', 'late');
+      for (const host of lab.hosts) {
+        const container = await containerOf(host, 'late');
+        assert.equal(
+          (await runInContainer(host, container, 'cat', '/run/secrets/password')).trim(),
+          password,
+        );
+      }
       await install(repositoryRoot, lab.host(5));
       await reachesWeb('late');
       await last.shoal('service', 'rm', 'late');
@@ -208,7 +251,7 @@ describe('lab: an upgrade from the previous release', function () {
     await reachesWeb('early');
     const lookUpsAfter = await lookUps('early');
     // Going back makes some look-ups on that host fail, as docs/upgrade.md says.
-    const ofOthers = (failures: string[]) => failures.filter((_, index) => lab.hosts[index] !== last);
+    const ofOthers = (failures: string[]) => failures.filter((_, index) => lab.hosts[index] !== returned);
     assert.deepEqual(ofOthers(failed(lookUpsAfter)), ofOthers(expected));
     for (const [index, { stdout }] of lookUpsAfter.entries())
       assert.ok(stdout.length > lookUpsBefore[index]!.stdout.length, 'the look-ups went on');

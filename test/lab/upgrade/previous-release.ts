@@ -20,7 +20,7 @@ export async function buildPreviousRelease(folder: string): Promise<string> {
   const archive = join(folder, 'source.tar');
   await git('archive', '--output', archive, previousRelease);
   await run('tar', ['-xf', archive, '-C', folder]);
-  if (samePackages(folder)) {
+  if (hasPackagesOf(folder)) {
     symlinkSync(realpathSync(join(repositoryRoot, 'node_modules')), join(folder, 'node_modules'));
   } else {
     await run('npm', ['ci', '--no-audit', '--no-fund', '--loglevel=error'], { cwd: folder });
@@ -52,13 +52,13 @@ async function haveCommit(commit: string): Promise<void> {
 }
 
 /** Whether this checkout has the packages that the release in `folder` needs. */
-function samePackages(folder: string): boolean {
+function hasPackagesOf(folder: string): boolean {
   const [own, other] = [repositoryRoot, folder].map((root) => {
     const { packages } = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8')) as {
-      packages: Record<string, unknown>;
+      packages: Record<string, { version?: string }>;
     };
     const { '': _project, ...rest } = packages;
-    return JSON.stringify(rest);
+    return rest;
   });
-  return own === other;
+  return Object.entries(other!).every(([path, { version }]) => own![path]?.version === version);
 }

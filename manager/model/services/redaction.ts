@@ -1,19 +1,11 @@
-/** Objects without the values in which passwords are usual, for the role `view` and the audit log. */
-import type {
-  Config,
-  Driver,
-  Service,
-  ServiceRevision,
-  ServiceSpec,
-  Stack,
-} from '../../../proto/objects/objects.ts';
-import type { AnyObject, Kind } from '../tables.ts';
-import type { View } from '../view.ts';
+/** Services without the values in which passwords are usual, for the role `view` and the audit log. */
+import type { Driver, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { differencesOf } from './spec-diff.ts';
 
-export const hidden = '(hidden)';
+const hidden = '(hidden)';
 
 /** What is shown in place of the value in NAME=VALUE. */
-export type Hide = (pair: string) => string;
+type Hide = (pair: string) => string;
 
 /** Replaces the values of variables and of drivers' options. */
 export function redactedSpec(spec: ServiceSpec, hide: Hide = () => hidden): ServiceSpec {
@@ -50,31 +42,7 @@ export function markingDifferences(
   return (pair) => (known.has(pair) ? hidden : mark);
 }
 
-export function redacted(view: View, kind: Kind, object: AnyObject): AnyObject {
-  switch (kind) {
-    case 'service':
-      return redactedService(object as Service);
-    case 'revision': {
-      // An update's progress is found by comparing revisions.
-      const revision = object as ServiceRevision;
-      const present = view.get('service', revision.ServiceID) ?? revision;
-      return {
-        ...revision,
-        Spec: redactedSpec(revision.Spec, markingDifferences(present.Spec, '(earlier value)')),
-      };
-    }
-    case 'config':
-      return { ...(object as Config), Spec: { ...(object as Config).Spec, Data: '' } };
-    case 'stack': {
-      const stack = object as Stack;
-      return { ...stack, Source: '', History: stack.History.map((one) => ({ ...one, Source: '' })) };
-    }
-    default:
-      return object;
-  }
-}
-
-function redactedService(service: Service): Service {
+export function redactedService(service: Service): Service {
   const { Spec, PreviousSpec, Private } = service;
   // A record is plain text, in which the end of a value can't be found.
   const History = (Private.History ?? []).map((record) => ({
@@ -87,4 +55,41 @@ function redactedService(service: Service): Service {
     ...(PreviousSpec && { PreviousSpec: redactedSpec(PreviousSpec) }),
     Private: { ...Private, History },
   };
+}
+
+/** The differences for the audit log. A new service is compared with one that has no settings. */
+export function auditedDifferences(before: ServiceSpec | undefined, after: ServiceSpec): string[] {
+  const empty = {
+    Name: after.Name,
+    Labels: {},
+    Mode: {},
+    TaskTemplate: { ContainerSpec: { Image: '(not set)' } },
+  };
+  const old = before ?? empty;
+  return differencesOf(
+    withoutValues(old, () => hidden),
+    withoutValues(after, markingDifferences(old, '(new value)', withoutValues)),
+  );
+}
+
+/** Also without command lines and others' labels, because the log may be written to a file that is not encrypted. */
+function withoutValues(spec: ServiceSpec, hide: Hide): ServiceSpec {
+  const labels = (all: Record<string, string>) =>
+    Object.fromEntries(
+      Object.entries(all).map(([key, value]) => [
+        key,
+        /^(shoal|com\.docker)\./.test(key) ? value : hide(`${key}=${value}`),
+      ]),
+    );
+  const words = (name: string, all: string[]) =>
+    all.length === 0 ? all : [hide(`${name}=${JSON.stringify(all)}`)];
+  const { TaskTemplate } = redactedSpec(spec, hide);
+  const ContainerSpec = { ...TaskTemplate.ContainerSpec };
+  const { Healthcheck } = ContainerSpec;
+  ContainerSpec.Labels &&= labels(ContainerSpec.Labels);
+  ContainerSpec.Command &&= words('Command', ContainerSpec.Command);
+  ContainerSpec.Args &&= words('Args', ContainerSpec.Args);
+  if (Healthcheck?.Test)
+    ContainerSpec.Healthcheck = { ...Healthcheck, Test: words('Test', Healthcheck.Test) };
+  return { ...spec, Labels: labels(spec.Labels), TaskTemplate: { ...TaskTemplate, ContainerSpec } };
 }

@@ -1,0 +1,73 @@
+/**
+ * The cluster's feature version, which says what its log and snapshots may contain. The leader raises it when all
+ * managers support a higher one, and it is never lowered. Managers learn from the protocol of their links what the
+ * others support, and from then on they accept no link with a lower version.
+ */
+import { ShoalError } from '../../proto/runtime/errors.ts';
+import type { Change } from './change.ts';
+import { tables } from './tables.ts';
+import type { View } from './view.ts';
+
+/** The first release with each feature version. A new version also needs its number in link-version.ts. */
+const releases: Readonly<Record<number, string>> = { 1: '0.1.0', 2: '0.3.0' };
+
+export const latestFeatureVersion = Math.max(...Object.keys(releases).map(Number));
+
+/** A member of the Raft group, as one manager sees it. */
+export interface Supporter {
+  readonly nodeId: string;
+  readonly address: string;
+  /** The version of the link to it; undefined while there is no link. */
+  readonly linkVersion?: number | undefined;
+}
+
+export function featureVersionOf(view: Pick<View, 'cluster'>): number {
+  return view.cluster()?.FeatureVersion ?? 1;
+}
+
+/** The managers that are not known to support `version`. One that is down may come back with an older release. */
+function lacking(others: readonly Supporter[], version: number): Supporter[] {
+  return others.filter(({ linkVersion = 0 }) => linkVersion < version);
+}
+
+/** The change to the next feature version, if all `others` than this manager support it. */
+export function raiseFeatureVersion(view: View, others: readonly Supporter[]): Change[] {
+  const cluster = view.cluster();
+  const FeatureVersion = featureVersionOf(view) + 1;
+  if (!cluster || FeatureVersion > latestFeatureVersion || lacking(others, FeatureVersion).length > 0)
+    return [];
+  return [{ op: 'update', kind: 'cluster', object: { ...cluster, FeatureVersion } }];
+}
+
+/** Throws 'failed-precondition', with the managers to upgrade, when the cluster can't store `changes` yet. */
+export function requireFeatures(
+  view: View,
+  changes: readonly Change[],
+  others: () => readonly Supporter[],
+): void {
+  const present = featureVersionOf(view);
+  const kind = changes.find((change) => tables[change.kind].since > present)?.kind;
+  if (kind === undefined) return;
+  const { since } = tables[kind];
+  const steps = lacking(others(), since).map(({ nodeId, address, linkVersion }) => {
+    const name = view.get('node', nodeId as never)?.Description.Hostname || nodeId;
+    return linkVersion
+      ? `upgrade ${name} (${address})`
+      : `start or demote ${name} (${address}), which does not respond`;
+  });
+  throw new ShoalError(
+    'failed-precondition',
+    `this ${kind} can't be stored until all managers run Shoal ${releases[since]} or newer: ${steps.join('; ') || 'they do now, so try again'} (docs/upgrade.md)`,
+  );
+}
+
+/** Throws 'failed-precondition' when a node that runs `release` is too old to become a manager of this cluster. */
+export function requireManagerRelease(view: View, node: string, release: string | undefined): void {
+  const version = featureVersionOf(view);
+  const least = releases[version]!;
+  if (version === 1 || (release ?? '').localeCompare(least, 'en', { numeric: true }) >= 0) return;
+  throw new ShoalError(
+    'failed-precondition',
+    `${node} runs ${release ? `Shoal ${release}` : 'an older release'}, but the managers of this cluster need Shoal ${least} or newer. Upgrade shoald on that node, or use it as a worker (docs/upgrade.md)`,
+  );
+}

@@ -1,0 +1,88 @@
+/** The stored kinds that belong to the whole cluster: its own object, its nodes and its users. */
+import type { StoredUser } from '../../../proto/objects/access.ts';
+import type { Cluster, ClusterNode } from '../../../proto/objects/objects.ts';
+import { valueDifferences } from '../services/spec-diff.ts';
+import { type Attributes, by, changed, isSame, type StoredKind, some, specDifferences } from './kind.ts';
+
+export const cluster: StoredKind<Cluster> = {
+  since: 1,
+  indexes: { name: by(['Spec'], ({ Spec }) => [Spec.Name]) },
+  uniqueName: false,
+  access: {
+    seenBy: 'view',
+    stackOf: false,
+    redacted: ({ Users: _users, ...shown }) => ({
+      ...shown,
+      JoinTokens: { Worker: '', Manager: '' },
+      Private: { CaKeyPem: '', NetworkKeys: [] },
+    }),
+  },
+  events: false,
+  audit: (before, after) => [...specDifferences(before, after), ...changedKeys(before ?? after, after)],
+};
+
+function changedKeys(before: Cluster, after: Cluster): string[] {
+  return [
+    ...(before.JoinTokens.Worker === after.JoinTokens.Worker ? [] : ['the join token of workers changed']),
+    ...(before.JoinTokens.Manager === after.JoinTokens.Manager ? [] : ['the join token of managers changed']),
+    ...(before.Private.UnlockKey === after.Private.UnlockKey ? [] : ['the unlock key changed']),
+  ];
+}
+
+export const node: StoredKind<ClusterNode> = {
+  since: 1,
+  indexes: {
+    /** By hostname. */
+    name: by(['Description'], ({ Description }) => some(Description.Hostname)),
+    role: by(['Spec'], ({ Spec }) => [Spec.Role]),
+    /** By the request of its present certificate. */
+    request: by(['Private'], ({ Private }) => some(Private.Certificate?.Csr)),
+    state: by(['Status'], ({ Status }) => [Status.State]),
+    /** Networks on which the node has an address of its own. */
+    network: by(['Attachments'], ({ Attachments }) => (Attachments ?? []).map(({ NetworkID }) => NetworkID)),
+  },
+  uniqueName: false,
+  access: { seenBy: 'view', stackOf: false },
+  events: nodeEvent,
+  audit: specDifferences,
+};
+
+/** A new certificate or a report of the node's data plane is no event. */
+function nodeEvent(before: ClusterNode, after: ClusterNode): Attributes | undefined {
+  const [was, is] = [before.ManagerStatus, after.ManagerStatus];
+  const attributes = {
+    ...changed('availability', before.Spec.Availability, after.Spec.Availability),
+    ...changed('role', before.Spec.Role, after.Spec.Role),
+    ...changed('state', before.Status.State, after.Status.State),
+    ...(was && is && changed('leader', was.Leader === true, is.Leader === true)),
+    ...(was && is && changed('reachability', was.Reachability, is.Reachability)),
+  };
+  const isInternal =
+    Object.keys(attributes).length === 0 &&
+    isSame(before.Spec, after.Spec) &&
+    isSame(before.Description, after.Description);
+  return isInternal ? undefined : attributes;
+}
+
+export const user: StoredKind<StoredUser> = {
+  since: 2,
+  indexes: {
+    name: by(['Spec'], ({ Spec }) => [Spec.Name]),
+    fingerprint: by(['Spec'], ({ Spec }) => [Spec.Certificate.Fingerprint]),
+    stack: by(['Spec'], ({ Spec }) => Spec.Stacks),
+  },
+  uniqueName: true,
+  access: { seenBy: 'admin', stackOf: false, isConfidential: true },
+  events: false,
+  audit: (before, after) => valueDifferences(auditedFields(before?.Spec), auditedFields(after.Spec)),
+};
+
+function auditedFields({ Role, Stacks, Grants, Endpoint, Certificate }: Partial<StoredUser['Spec']> = {}) {
+  return {
+    Role,
+    Stacks: Stacks?.join(', ') || undefined,
+    Grants: Grants?.join(', ') || undefined,
+    Endpoint,
+    ExpiresAt: Certificate?.ExpiresAt,
+  };
+}

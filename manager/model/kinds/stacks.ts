@@ -1,0 +1,54 @@
+/** The stored kinds of stacks, and of the objects that their services use: networks, secrets and configs. */
+import type { Config, Network, Secret, Stack } from '../../../proto/objects/objects.ts';
+import { by, partOfStack, type StoredKind, specDifferences, stackByLabel, unique } from './kind.ts';
+
+export const stack: StoredKind<Stack> = {
+  since: 1,
+  indexes: {
+    name: by(['Spec'], ({ Spec }) => [Spec.Name]),
+    /** The revisions of services in its deployments. */
+    revision: by(['Deployment', 'History'], ({ Deployment, History }) =>
+      unique([Deployment, ...History].flatMap((one) => one?.Revisions ?? [])),
+    ),
+  },
+  uniqueName: true,
+  access: {
+    seenBy: 'view',
+    stackOf: ({ Spec }) => Spec.Name,
+    redacted: (object, role) =>
+      role === 'view'
+        ? { ...object, Source: '', History: object.History.map((one) => ({ ...one, Source: '' })) }
+        : object,
+  },
+  events: false,
+  audit: specDifferences,
+};
+
+export const network: StoredKind<Network> = {
+  ...partOfStack(),
+  since: 1,
+  indexes: {
+    ...partOfStack<Network>().indexes,
+    /** `true` for the ingress network. */
+    ingress: by(['Spec'], ({ Spec }) => (Spec.Ingress ? ['true'] : [])),
+  },
+  access: { seenBy: 'view', stackOf: stackByLabel, isShared: ({ Spec }) => Spec.Ingress === true },
+};
+
+export const secret: StoredKind<Secret> = {
+  ...partOfStack(),
+  since: 1,
+  access: { seenBy: 'deploy', stackOf: stackByLabel, isConfidential: true },
+};
+
+export const config: StoredKind<Config> = {
+  ...partOfStack(),
+  since: 1,
+  access: {
+    seenBy: 'view',
+    stackOf: stackByLabel,
+    redacted: (object, role) =>
+      role === 'view' ? { ...object, Spec: { ...object.Spec, Data: '' } } : object,
+    isConfidential: true,
+  },
+};

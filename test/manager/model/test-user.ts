@@ -1,0 +1,14 @@
+import type { User } from '../../../proto/objects/access.ts';
+
+/** A user whose certificate has its name as the fingerprint. */
+export function testUser(Name: string): User {
+  return {
+    Name,
+    Role: 'deploy',
+    Stacks: [],
+    Grants: [],
+    CreatedAt: '2026-01-01T00:00:00.000Z',
+    Endpoint: 'm1:2376',
+    Certificate: { Fingerprint: Name, ExpiresAt: '2027-01-01T00:00:00Z', IssuerPublicKey: '' },
+  };
+}
