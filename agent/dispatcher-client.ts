@@ -21,15 +21,11 @@ import {
 } from '../proto/rpc/grpc-status.ts';
 import { agentKeepalive } from '../proto/rpc/keepalive.ts';
 import { managerChannel } from '../proto/rpc/manager-channel.ts';
+import { millisecondsOf } from '../proto/rpc/wire-values.ts';
 import { messageOf, type ShoalError } from '../proto/runtime/errors.ts';
 import type { Clock } from '../proto/runtime/runtime.ts';
 import { HeartbeatStream } from './heartbeat-stream.ts';
-import {
-  millisecondsOf,
-  type WireAssignments,
-  type WireDescription,
-  type WireSessionMessage,
-} from './message-conversion.ts';
+import type { WireAssignments, WireDescription, WireSessionMessage } from './message-conversion.ts';
 import type { StatusUpdate } from './status-reporter.ts';
 
 const reportTimeoutMs = 10_000;
@@ -162,7 +158,7 @@ class GrpcDispatcherClient implements DispatcherClient {
       { session_id: sessionId },
       { deadline: this.#clock.now() + timeoutMs },
     );
-    return millisecondsOf(answer.period) ?? 0;
+    return millisecondsOf(answer.period);
   }
 
   async updateTaskStatus(sessionId: string, updates: StatusUpdate[]): Promise<void> {

@@ -1,7 +1,7 @@
 /**
- * Converts between SwarmKit's worker protocol and the agent's own types. Pure. Only this file of the agent
- * handles the protocol's times, durations, states and node descriptions.
+ * Converts between SwarmKit's worker protocol and the agent's own types. Pure.
  */
+
 import type { AssignmentsMessage__Output } from '../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
 import type { Config__Output } from '../proto/generated/docker/swarmkit/v1/Config.ts';
 import type { Network__Output } from '../proto/generated/docker/swarmkit/v1/Network.ts';
@@ -24,7 +24,7 @@ import {
   engineIdLabel,
   engineUnavailableLabel,
 } from '../proto/objects/node-labels.ts';
-import type { GenericResource, TLSInfo } from '../proto/objects/objects.ts';
+import type { GenericResource } from '../proto/objects/objects.ts';
 import {
   type TaskState,
   taskStateOfWire,
@@ -32,6 +32,7 @@ import {
   wireTaskState,
 } from '../proto/objects/task-state.ts';
 import { agentCapabilities, capabilitiesLabel } from '../proto/options/agent-capabilities.ts';
+import { millisecondsOf, wireGenericResource, wireTime } from '../proto/rpc/wire-values.ts';
 import type { ContainerState, EngineDescription } from './engine/engine.ts';
 
 export type WireTask = Task__Output;
@@ -61,37 +62,6 @@ export interface AgentStatus {
 /** The managers' desired state of a task; `shutdown` includes all states that end it. */
 export type Desired = 'ready' | 'running' | 'shutdown';
 
-const millisecond = 1_000_000;
-
-/** Nanoseconds of a wire duration; undefined when it is absent. */
-export function nanosecondsOf(
-  duration: { seconds?: string | undefined; nanos?: number | undefined } | undefined,
-): number | undefined {
-  return duration === undefined ? undefined : Number(duration.seconds ?? 0) * 1e9 + (duration.nanos ?? 0);
-}
-
-/** Milliseconds of a wire duration or timestamp; undefined when it is absent. */
-export function millisecondsOf(
-  time: { seconds?: string | undefined; nanos?: number | undefined } | undefined,
-): number | undefined {
-  const nanoseconds = nanosecondsOf(time);
-  return nanoseconds === undefined ? undefined : nanoseconds / millisecond;
-}
-
-/** A wire timestamp of milliseconds since the epoch. */
-function timestampOf(atMs: number): { seconds: string; nanos: number } {
-  const seconds = Math.floor(atMs / 1000);
-  return { seconds: String(seconds), nanos: Math.round((atMs - seconds * 1000) * millisecond) };
-}
-
-/** A wire timestamp from RFC 3339 text with up to nine decimal places; undefined for invalid text. */
-export function timestampOfText(text: string): { seconds: string; nanos: number } | undefined {
-  const parts = /^(.*:\d\d)(?:\.(\d{1,9}))?(Z|[+-]\d\d:\d\d)$/.exec(text);
-  const atMs = parts === null ? Number.NaN : Date.parse(`${parts[1]}${parts[3]}`);
-  if (parts === null || Number.isNaN(atMs)) return undefined;
-  return { seconds: String(atMs / 1000), nanos: Number((parts[2] ?? '').padEnd(9, '0')) };
-}
-
 export function desiredOf(task: WireTask): Desired {
   const desired = taskStateRank[taskStateOfWire(task.desired_state)];
   if (desired >= taskStateRank.shutdown) return 'shutdown';
@@ -104,7 +74,7 @@ export function statusOfWire(status: TaskStatus__Output | undefined): AgentStatu
     state: taskStateOfWire(status?.state),
     message: status?.message ?? '',
     err: status?.err ?? '',
-    atMs: millisecondsOf(status?.timestamp) ?? 0,
+    atMs: millisecondsOf(status?.timestamp),
     ...(status?.container?.container_id && {
       container: {
         id: status.container.container_id,
@@ -117,12 +87,12 @@ export function statusOfWire(status: TaskStatus__Output | undefined): AgentStatu
 
 export function statusToWire(status: AgentStatus, nodeId: string): WireStatus {
   const wire: WireStatus = {
-    timestamp: timestampOf(status.atMs),
+    timestamp: wireTime(status.atMs),
     state: wireTaskState(status.state),
     message: status.message,
     err: status.err,
     applied_by: nodeId,
-    applied_at: timestampOf(status.atMs),
+    applied_at: wireTime(status.atMs),
   };
   if (status.container !== undefined) {
     const { id, pid, exitCode } = status.container;
@@ -214,21 +184,4 @@ function genericOf(
   const kindOf = (one: GenericResource) => one.NamedResourceSpec?.Kind ?? one.DiscreteResourceSpec?.Kind;
   const configured = new Set(own.map(kindOf));
   return [...own, ...engine.filter((one) => !configured.has(kindOf(one)))];
-}
-
-type WireGenericResource = NonNullable<NonNullable<WireDescription['resources']>['generic']>[number];
-
-function wireGenericResource(resource: GenericResource): WireGenericResource {
-  const { NamedResourceSpec: named, DiscreteResourceSpec: discrete } = resource;
-  if (named) return { named_resource_spec: { kind: named.Kind, value: named.Value } };
-  return { discrete_resource_spec: { kind: discrete?.Kind ?? '', value: String(discrete?.Value ?? 0) } };
-}
-
-/** The certificate's issuer in its wire form. */
-export function wireTlsInfo(info: TLSInfo): NonNullable<WireDescription['tls_info']> {
-  return {
-    trust_root: Buffer.from(info.TrustRoot),
-    cert_issuer_subject: Buffer.from(info.CertIssuerSubject, 'base64'),
-    cert_issuer_public_key: Buffer.from(info.CertIssuerPublicKey, 'base64'),
-  };
 }

@@ -1,3 +1,4 @@
+import { wireTlsInfo } from '../proto/rpc/wire-values.ts';
 import { messageOf } from '../proto/runtime/errors.ts';
 import { type Timer, within } from '../proto/runtime/runtime.ts';
 import { packageVersion } from '../proto/runtime/version.ts';
@@ -5,7 +6,7 @@ import type { AgentOptions } from './agent-options.ts';
 import type { NodeForTasks } from './engine/container-spec.ts';
 import { fullnessOf } from './engine/disk-fullness.ts';
 import type { EngineDescription, EngineEvent } from './engine/engine.ts';
-import { describeNode, type WireDescription, wireTlsInfo } from './message-conversion.ts';
+import { describeNode, type WireDescription } from './message-conversion.ts';
 import type { StatusReporter } from './status-reporter.ts';
 
 const describeEveryMs = 30_000;

@@ -135,7 +135,7 @@ const pureFiles = [
   /^manager\/(raft\/core|model|orchestrator|scheduler|allocator|stack)\//,
   /^manager\/api\/access\/(route-rights|authentication|target-check|filtered-store)\.ts$/,
   /^manager\/leader\/(wake-queue|clock-step-detector)\.ts$/,
-  /^manager\/dispatcher\/(registration|endpoints\/endpoint-state)\.ts$/,
+  /^manager\/dispatcher\/(registration|endpoints\/endpoint-state|messages\/.*)\.ts$/,
   /^agent\/network\/(desired-state|reconcile-plan|dns\/(dns-zone|resolver-settings|direct-queries)|bridge\/udp-replies|overlay\/(vxlan-links|wireguard))\.ts$/,
   /^agent\/network\/nftables\/(ruleset|nft-objects|nft-syntax|conntrack-timeouts|iptables-rules)\.ts$/,
   /^agent\/network\/(proxy\/(proxied-ports|proxy-protocol)|trace\/(task-trace|arrival-trace))\.ts$/,

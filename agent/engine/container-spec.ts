@@ -8,10 +8,11 @@ import type { HealthConfig__Output } from '../../proto/generated/docker/swarmkit
 import type { Mount__Output } from '../../proto/generated/docker/swarmkit/v1/Mount.ts';
 import type { Privileges__Output } from '../../proto/generated/docker/swarmkit/v1/Privileges.ts';
 import { parseTmpfsOptions } from '../../proto/options/tmpfs-options.ts';
+import { nanosecondsOf } from '../../proto/rpc/wire-values.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { hostOf } from '../../proto/syntax/ip-address.ts';
 import { expand, type TemplateValues } from '../../proto/syntax/template.ts';
-import { nanosecondsOf, type WireTask } from '../message-conversion.ts';
+import type { WireTask } from '../message-conversion.ts';
 import type { ContainerRequest } from './engine.ts';
 import { privilegedConfig } from './host-privileges.ts';
 

@@ -5,10 +5,11 @@
  */
 
 import type { LogMessage } from '../../proto/generated/docker/swarmkit/v1/LogMessage.ts';
+import { wireTimestamp } from '../../proto/rpc/wire-values.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { LogUpload } from '../dispatcher-client.ts';
 import type { Engine, EngineLogLine, LogOptions } from '../engine/engine.ts';
-import { timestampOfText, type WireSubscription, type WireTask } from '../message-conversion.ts';
+import type { WireSubscription, WireTask } from '../message-conversion.ts';
 import { type AgentStream, ReconnectingStream } from '../reconnecting-stream.ts';
 import type { TaskSource } from './task-source.ts';
 
@@ -131,7 +132,7 @@ class Publication {
 
 function logMessage(line: EngineLogLine): LogMessage {
   return {
-    timestamp: timestampOfText(line.timestamp),
+    timestamp: wireTimestamp(line.timestamp),
     stream: line.stream === 'stderr' ? 'LOG_STREAM_STDERR' : 'LOG_STREAM_STDOUT',
     data: line.data,
     ...(line.attributes

@@ -6,10 +6,10 @@
  * not run after the start period.
  */
 import type { HealthConfig__Output } from '../../proto/generated/docker/swarmkit/v1/HealthConfig.ts';
+import { millisecondsOf } from '../../proto/rpc/wire-values.ts';
 import type { Clock, Timer } from '../../proto/runtime/runtime.ts';
 import type { ContainerState, EngineExecs } from '../engine/engine.ts';
 import { runHealthCheck } from '../engine/health-check.ts';
-import { millisecondsOf } from '../message-conversion.ts';
 
 /** How often the last output is read until the health check passes. */
 const inspectEveryMs = 2_000;
@@ -53,11 +53,11 @@ export class HealthMonitor {
       this.#onChange();
     });
     if (view.healthCheck === undefined || view.healthCheck.hasStartInterval) return;
-    const intervalMs = millisecondsOf(config?.start_interval) ?? 0;
+    const intervalMs = millisecondsOf(config?.start_interval);
     if (intervalMs <= 0 || this.#checkTimer !== undefined || this.#isChecking) return;
     const now = this.#clock.monotonicMs();
     this.#startedAtMs ??= now;
-    if (now + intervalMs > this.#startedAtMs + (millisecondsOf(config?.start_period) ?? 0)) return;
+    if (now + intervalMs > this.#startedAtMs + millisecondsOf(config?.start_period)) return;
     this.#checkTimer = this.#clock.after(intervalMs, () => {
       this.#checkTimer = undefined;
       void this.#check(view);

@@ -11,8 +11,10 @@ import type { ConfigId, NodeId, SecretId, TaskId } from '../../proto/objects/ids
 import type { Task } from '../../proto/objects/objects.ts';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import type { View } from '../model/view.ts';
-import { forStockEngine } from './container-spec.ts';
-import { isStockEngine, wireConfig, wireSecret, wireTask } from './message-conversion.ts';
+import { forStockEngine } from './messages/container-spec.ts';
+import { isStockEngine } from './messages/node-messages.ts';
+import { wireConfig, wireSecret } from './messages/object-messages.ts';
+import { wireTask } from './messages/task-messages.ts';
 
 /** A secret or config that a task uses. */
 type Dependency =

@@ -22,7 +22,7 @@ import { splitHostPort } from '../../proto/syntax/host-port.ts';
 import type { Agent } from './connection.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import type { KeepaliveWatch } from './liveness/keepalive-monitor.ts';
-import { type ManagerPeer, wireLeader } from './message-conversion.ts';
+import { type ManagerPeer, wireLeader } from './messages/node-messages.ts';
 import type { NodeRestarts } from './node-restarts.ts';
 import { notLeader } from './session-errors.ts';
 

@@ -25,7 +25,6 @@ import { AssignmentStream } from './assignment-stream.ts';
 import { concernsAgent } from './assignments.ts';
 import { Coalescer } from './coalescer.ts';
 import type { Agent, Connection } from './connection.ts';
-import { wireDuration } from './container-spec.ts';
 import { EndpointPublisher, type WatchHandle } from './endpoints/endpoint-publisher.ts';
 import type { Probed } from './liveness/host-probe.ts';
 import { KeepaliveMonitor } from './liveness/keepalive-monitor.ts';
@@ -40,7 +39,8 @@ import {
   timeoutReason,
 } from './liveness/session-heartbeats.ts';
 import { SlowDaemons } from './liveness/slow-daemons.ts';
-import { isShoalAgent, isStockEngine } from './message-conversion.ts';
+import { wireDuration } from './messages/container-spec.ts';
+import { isShoalAgent, isStockEngine } from './messages/node-messages.ts';
 import { Registrar } from './registrar.ts';
 import { sessionMessage } from './registration.ts';
 import { SendQueue } from './send-queue.ts';

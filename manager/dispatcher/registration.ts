@@ -7,7 +7,7 @@ import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { peerAddress } from '../../proto/syntax/host-port.ts';
 import type { View } from '../model/view.ts';
-import { dockerDescription, wireManagers, wireNetworkKeys, wireNode } from './message-conversion.ts';
+import { dockerDescription, wireManagers, wireNetworkKeys, wireNode } from './messages/node-messages.ts';
 
 /** The fields of a node whose agent connected from `address`, and whether it has them already. */
 export function readyFields(

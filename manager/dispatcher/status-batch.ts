@@ -13,7 +13,7 @@ import { compareTaskStates, taskStateOfWire, taskStateRank } from '../../proto/o
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change, ChangeOf, Propose } from '../model/change.ts';
 import type { View } from '../model/view.ts';
-import { dockerTaskStatus } from './message-conversion.ts';
+import { dockerTaskStatus } from './messages/task-messages.ts';
 
 /** The maximum number of changes in a proposal. */
 const maxChangesPerProposal = 2_000;

@@ -15,12 +15,13 @@ import { asId, type Id, type NodeId, newId, type ServiceId, type TaskId } from '
 import type { Task } from '../../proto/objects/objects.ts';
 import { taskStateRank } from '../../proto/objects/task-state.ts';
 import type { Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
+import { millisecondsOf, wireTime } from '../../proto/rpc/wire-values.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock, Random, Timer } from '../../proto/runtime/runtime.ts';
 import type { Commit } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
 import { LogCursor } from './log-cursor.ts';
-import { millisecondsOf, noticeAttribute, streamOf, textOfTime, wireTime } from './message-conversion.ts';
+import { noticeAttribute, streamOf, textOfTime } from './message-conversion.ts';
 
 export interface LogBrokerOptions {
   readonly store: View & { onCommit(listener: (commit: Commit) => void): () => void };

@@ -28,17 +28,6 @@ export function wireLogOptions(options: LogOptions): WireLogOptions {
   };
 }
 
-/** Converts ms since the epoch to a protobuf time. */
-export function wireTime(milliseconds: number): WireTimestamp {
-  const seconds = Math.floor(milliseconds / 1000);
-  return { seconds: String(seconds), nanos: Math.round((milliseconds - seconds * 1000) * 1_000_000) };
-}
-
-/** The reverse of wireTime; 0 without a time. */
-export function millisecondsOf(time: WireTimestamp | null | undefined): number {
-  return Number(time?.seconds ?? 0) * 1000 + (time?.nanos ?? 0) / 1_000_000;
-}
-
 /** RFC 3339 with nanoseconds, so that texts sort by time. */
 export function textOfTime(time: WireTimestamp | null | undefined): string {
   const second = new Date(Number(time?.seconds ?? 0) * 1000).toISOString().slice(0, 19);

@@ -6,10 +6,11 @@ import type { LogMessage__Output as WireLine } from '../../proto/generated/docke
 import type { SubscribeLogsMessage__Output as WireLines } from '../../proto/generated/docker/swarmkit/v1/SubscribeLogsMessage.ts';
 import type { SubscribeLogsRequest__Output as WireLogRequest } from '../../proto/generated/docker/swarmkit/v1/SubscribeLogsRequest.ts';
 import type { Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
+import { wireTime } from '../../proto/rpc/wire-values.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
 import { LogCursor, type LogEntry } from './log-cursor.ts';
-import { noticeAttribute, streamOf, textOfTime, wireLogOptions, wireTime } from './message-conversion.ts';
+import { noticeAttribute, streamOf, textOfTime, wireLogOptions } from './message-conversion.ts';
 
 /** Starts a subscription: LogBroker.subscribe, or subscribeThrough with a channel to the leader. */
 export type OpenLogs = (request: WireLogRequest, sink: Sink<WireLines>) => StreamHandle;

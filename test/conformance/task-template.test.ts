@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { containerRequest } from '../../agent/engine/container-spec.ts';
 import { readServiceSpec } from '../../manager/api/validation/service-schema.ts';
 import { checkServiceShape } from '../../manager/api/validation/spec-validation.ts';
-import { wireTask } from '../../manager/dispatcher/message-conversion.ts';
+import { wireTask } from '../../manager/dispatcher/messages/task-messages.ts';
 import type { GenericResource, ServiceSpec } from '../../proto/objects/objects.ts';
 import { loadPackage } from '../../proto/rpc/grpc.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';

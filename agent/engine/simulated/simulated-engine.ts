@@ -1,18 +1,9 @@
 /**
  * An engine without real containers, driven by the given Clock and Random: for tests, for runs with many
- * nodes and for `shoald --simulate`. It fulfils the engine's contract (test/agent/engine/compliance.ts). A
- * container's behaviour is defined by its image or its labels:
- *
- *     image `missing:…`              can't be pulled and is not present
- *     image `refused:…`              create is rejected
- *     image `broken:…`               start is rejected
- *     image `fail:exit-<n>`          runs, then exits with <n>
- *     image `job:exit-<n>`           the same, for containers that are meant to end
- *     label `shoal.simulated.exit-after-ms`, `.exit-code`   ends by itself
- *     label `shoal.simulated.health` healthy (as is every container with a health check), unhealthy or starting
- *     label `shoal.simulated.health-after-ms`               when it gets that health
- *     label `shoal.simulated.stop-ms`                       how long it takes to stop; after the grace it is killed
+ * nodes and for `shoald --simulate`. It fulfils the engine's contract (test/agent/engine/compliance.ts).
+ * simulated-requests.ts lists the images and labels that define a container's behaviour.
  */
+
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, delay, type Random } from '../../../proto/runtime/runtime.ts';
 import { createdContainer } from '../created-container.ts';
@@ -28,10 +19,17 @@ import type {
   LogOptions,
 } from '../engine.ts';
 import { SimulatedExecs } from './simulated-execs.ts';
-import { builtInNetworks, hasHealthCheck, healthCheckIn, networksOf } from './simulated-requests.ts';
+import { SimulatedLogs } from './simulated-logs.ts';
+import {
+  behaviourOf,
+  builtInNetworks,
+  hasHealthCheck,
+  healthCheckIn,
+  networksOf,
+  portsOf,
+} from './simulated-requests.ts';
 import { SimulatedStats } from './simulated-stats.ts';
 
-const labelPrefix = 'shoal.simulated.';
 const firstEphemeralPort = 32768;
 
 export interface SimulatedEngineOptions {
@@ -69,21 +67,11 @@ interface Memory {
   readonly containers: readonly Pick<Running, 'state' | 'request' | 'networks'>[];
 }
 
-/** Counts of requests, for tests that check that the agent sends no unnecessary ones. */
-export interface EngineCalls {
-  pull: number;
-  create: number;
-  start: number;
-  stop: number;
-  remove: number;
-  inspect: number;
-  list: number;
-}
-
 export class SimulatedEngine implements Engine {
   readonly execs = new SimulatedExecs(async (id) => (await this.inspect(id)).phase === 'running');
   readonly meter = new SimulatedStats();
-  readonly calls: EngineCalls = { pull: 0, create: 0, start: 0, stop: 0, remove: 0, inspect: 0, list: 0 };
+  /** Counts of requests, for tests that check that the agent sends no unnecessary ones. */
+  readonly calls = { pull: 0, create: 0, start: 0, stop: 0, remove: 0, inspect: 0, list: 0 };
   /** Signals sent to containers, oldest first. */
   readonly signals: { readonly containerId: string; readonly signal: string }[] = [];
   readonly #options: SimulatedEngineOptions;
@@ -92,7 +80,7 @@ export class SimulatedEngine implements Engine {
   readonly #containers = new Map<string, Running>();
   readonly #networks = new Map<string, EngineNetworkRequest & { id: string }>();
   readonly #watchers = new Set<(event: EngineEvent) => void>();
-  readonly #lineListeners = new Set<() => void>();
+  readonly #logs = new SimulatedLogs();
   #crashes = 0;
   #crashReason: string | undefined;
   #nextPid = 1000;
@@ -211,7 +199,7 @@ export class SimulatedEngine implements Engine {
       oomKilled: false,
       health: hasHealthCheck(container.request) ? 'starting' : 'none',
       ...healthCheckIn(container.request, this.#options.knowsStartInterval !== false),
-      ports: this.#publish(container.request),
+      ports: portsOf(container.request, () => this.#nextPort++),
     };
     this.#emit({ kind: 'container', containerId: container.state.id, action: 'start' });
     this.#plan(container);
@@ -223,8 +211,7 @@ export class SimulatedEngine implements Engine {
     const container = this.#container(containerId);
     if (container.state.phase !== 'running') return;
     const { run } = container;
-    const wantedMs =
-      numberOf(container.state.labels[`${labelPrefix}stop-ms`]) ?? this.#draw(this.#options.stopMs);
+    const wantedMs = behaviourOf(container.request).stopMs ?? this.#draw(this.#options.stopMs);
     await delay(this.#clock, Math.min(wantedMs, graceMs));
     this.#requireRunning();
     if (container.run === run) this.#end(container, wantedMs > graceMs ? 137 : 0);
@@ -244,9 +231,7 @@ export class SimulatedEngine implements Engine {
     this.calls.remove += 1;
     const container = this.#container(containerId);
     if (container.state.phase === 'running') this.#end(container, 137);
-    this.#containers.delete(container.state.id);
-    this.#emit({ kind: 'container', containerId: container.state.id, action: 'destroy' });
-    this.#notifyReaders();
+    this.vanish(container.state.id);
   }
 
   async inspect(containerId: string): Promise<ContainerState> {
@@ -266,21 +251,8 @@ export class SimulatedEngine implements Engine {
   async *logs(containerId: string, options: LogOptions, signal: AbortSignal): AsyncIterable<EngineLogLine> {
     this.#requireRunning();
     const container = this.#container(containerId);
-    const wanted = (line: EngineLogLine): boolean =>
-      options[line.stream] &&
-      (options.since === undefined || Date.parse(line.timestamp) >= Number(options.since) * 1000);
-    const past = container.lines.filter(wanted);
-    let next = container.lines.length;
-    yield* options.tail === undefined ? past : past.slice(Math.max(0, past.length - options.tail));
-    while (options.follow && !signal.aborted) {
-      while (next < container.lines.length) {
-        const line = container.lines[next]!;
-        next += 1;
-        if (wanted(line)) yield line;
-      }
-      if (container.state.phase !== 'running' || !this.#containers.has(container.state.id)) return;
-      await this.#nextLine(signal);
-    }
+    const isRunning = () => container.state.phase === 'running' && this.#containers.has(container.state.id);
+    yield* this.#logs.read(container.lines, options, signal, isRunning);
   }
 
   async ensureNetwork(request: EngineNetworkRequest): Promise<string> {
@@ -363,7 +335,7 @@ export class SimulatedEngine implements Engine {
     container.run += 1;
     this.#containers.delete(container.state.id);
     this.#emit({ kind: 'container', containerId: container.state.id, action: 'destroy' });
-    this.#notifyReaders();
+    this.#logs.notify();
   }
 
   /** The container writes a line. */
@@ -373,7 +345,7 @@ export class SimulatedEngine implements Engine {
       timestamp: new Date(this.#clock.now()).toISOString(),
       data: new TextEncoder().encode(`${text}\n`),
     });
-    this.#notifyReaders();
+    this.#logs.notify();
   }
 
   /** The engine stops answering. */
@@ -396,7 +368,7 @@ export class SimulatedEngine implements Engine {
     }
     this.#crashReason = undefined;
     this.#emit({ kind: 'engine-back' });
-    this.#notifyReaders();
+    this.#logs.notify();
   }
 
   /** The requests of all existing containers by container id. */
@@ -412,25 +384,16 @@ export class SimulatedEngine implements Engine {
   /** Plans the events that the image and labels define for a container that has just been started. */
   #plan(container: Running): void {
     const { run } = container;
-    const { labels } = container.state;
     const later = (delayMs: number, action: () => void): void => {
       this.#clock.after(delayMs, () => {
         if (container.run === run && container.state.phase === 'running') action();
       });
     };
-    const byImage = /^(?:fail|job):exit-(\d+)/.exec(container.request.image);
-    const exitAfterMs = numberOf(labels[`${labelPrefix}exit-after-ms`]) ?? (byImage ? 1 : undefined);
-    if (exitAfterMs !== undefined) {
-      const exitCode = numberOf(labels[`${labelPrefix}exit-code`]) ?? Number(byImage?.[1] ?? 0);
-      later(exitAfterMs, () => this.#end(container, exitCode));
-    }
-    const health =
-      labels[`${labelPrefix}health`] ?? (hasHealthCheck(container.request) ? 'healthy' : undefined);
+    const { exitAfterMs, exitCode, health, healthAfterMs } = behaviourOf(container.request);
+    if (exitAfterMs !== undefined) later(exitAfterMs, () => this.#end(container, exitCode));
     if (health === 'healthy' || health === 'unhealthy') {
       const output = health === 'unhealthy' ? 'the simulated health check failed' : '';
-      later(numberOf(labels[`${labelPrefix}health-after-ms`]) ?? 10, () =>
-        this.setHealth(container.state.id, health, output),
-      );
+      later(healthAfterMs, () => this.setHealth(container.state.id, health, output));
     }
   }
 
@@ -439,21 +402,7 @@ export class SimulatedEngine implements Engine {
     container.run += 1;
     container.state = { ...container.state, phase: 'exited', pid: 0, exitCode, ports: [] };
     this.#emit({ kind: 'container', containerId: container.state.id, action: 'die' });
-    this.#notifyReaders();
-  }
-
-  #publish(request: ContainerRequest): ContainerState['ports'] {
-    const host = request.config.HostConfig as
-      | { PortBindings?: Record<string, { HostPort?: string }[]> }
-      | undefined;
-    return Object.entries(host?.PortBindings ?? {}).flatMap(([key, bindings]) => {
-      const [targetPort, protocol] = key.split('/');
-      return bindings.map(({ HostPort }) => ({
-        protocol: protocol ?? 'tcp',
-        targetPort: Number(targetPort),
-        publishedPort: numberOf(HostPort) || this.#nextPort++,
-      }));
-    });
+    this.#logs.notify();
   }
 
   #container(containerId: string): Running {
@@ -477,22 +426,6 @@ export class SimulatedEngine implements Engine {
     for (const watcher of [...this.#watchers]) watcher(event);
   }
 
-  #notifyReaders(): void {
-    for (const listener of [...this.#lineListeners]) listener();
-  }
-
-  #nextLine(signal: AbortSignal): Promise<void> {
-    return new Promise((resolve) => {
-      const done = (): void => {
-        this.#lineListeners.delete(done);
-        signal.removeEventListener('abort', done);
-        resolve();
-      };
-      this.#lineListeners.add(done);
-      signal.addEventListener('abort', done, { once: true });
-    });
-  }
-
   #draw(range: readonly [number, number] | undefined): number {
     return range === undefined ? 0 : range[0] + this.#random.float() * (range[1] - range[0]);
   }
@@ -507,11 +440,6 @@ export class SimulatedEngine implements Engine {
 
 function carries(all: Readonly<Record<string, string>>, some: Readonly<Record<string, string>>): boolean {
   return Object.entries(some).every(([key, value]) => all[key] === value);
-}
-
-function numberOf(text: string | undefined): number | undefined {
-  const number = text === undefined || text === '' ? Number.NaN : Number(text);
-  return Number.isFinite(number) ? number : undefined;
 }
 
 function hexadecimal(bytes: Uint8Array): string {

@@ -1,4 +1,16 @@
-/** Reads what the simulated engine needs from a request for a container. */
+/**
+ * Reads what the simulated engine needs from a request for a container. Its image or labels define its behaviour:
+ *
+ *     image `missing:…`              can't be pulled and is not present
+ *     image `refused:…`              create is rejected
+ *     image `broken:…`               start is rejected
+ *     image `fail:exit-<n>`          runs, then exits with <n>
+ *     image `job:exit-<n>`           the same, for containers that are meant to end
+ *     label `shoal.simulated.exit-after-ms`, `.exit-code`   ends by itself
+ *     label `shoal.simulated.health` healthy (as is every container with a health check), unhealthy or starting
+ *     label `shoal.simulated.health-after-ms`               when it gets that health
+ *     label `shoal.simulated.stop-ms`                       how long it takes to stop; after the grace it is killed
+ */
 import type { ContainerRequest, ContainerState } from '../engine.ts';
 import { type HealthConfig, healthCheckOf } from '../health-check.ts';
 
@@ -30,4 +42,39 @@ export function healthCheckIn(
   return found
     ? { healthCheck: { ...found, hasStartInterval: found.hasStartInterval && knowsStartInterval } }
     : {};
+}
+
+const labelPrefix = 'shoal.simulated.';
+
+function numberOf(text: string | undefined): number | undefined {
+  const number = text === undefined || text === '' ? Number.NaN : Number(text);
+  return Number.isFinite(number) ? number : undefined;
+}
+
+/** What a container does once it has started. */
+export function behaviourOf(request: ContainerRequest) {
+  const label = (name: string) => request.labels[`${labelPrefix}${name}`];
+  const byImage = /^(?:fail|job):exit-(\d+)/.exec(request.image);
+  return {
+    exitAfterMs: numberOf(label('exit-after-ms')) ?? (byImage ? 1 : undefined),
+    exitCode: numberOf(label('exit-code')) ?? Number(byImage?.[1] ?? 0),
+    health: label('health') ?? (hasHealthCheck(request) ? 'healthy' : undefined),
+    healthAfterMs: numberOf(label('health-after-ms')) ?? 10,
+    stopMs: numberOf(label('stop-ms')),
+  };
+}
+
+/** The ports that a container publishes. */
+export function portsOf(request: ContainerRequest, nextFreePort: () => number): ContainerState['ports'] {
+  const host = request.config.HostConfig as
+    | { PortBindings?: Record<string, { HostPort?: string }[]> }
+    | undefined;
+  return Object.entries(host?.PortBindings ?? {}).flatMap(([key, bindings]) => {
+    const [targetPort, protocol] = key.split('/');
+    return bindings.map(({ HostPort }) => ({
+      protocol: protocol ?? 'tcp',
+      targetPort: Number(targetPort),
+      publishedPort: numberOf(HostPort) || nextFreePort(),
+    }));
+  });
 }

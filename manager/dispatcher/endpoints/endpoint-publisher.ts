@@ -5,13 +5,11 @@
  * to stop the task only then. That wait has a timeout, so that a node that does not respond can't delay others for
  * long.
  */
+
 import type { EndpointsAnswer } from '../../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../../proto/generated/shoal/v1/EndpointsQuestion.ts';
 import type { EndpointsReport } from '../../../proto/generated/shoal/v1/EndpointsReport.ts';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
-import type { OverlayNetwork } from '../../../proto/generated/shoal/v1/OverlayNetwork.ts';
-import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
-import type { ProgrammedNode } from '../../../proto/generated/shoal/v1/ProgrammedNode.ts';
 import type { ProgrammedResponse } from '../../../proto/generated/shoal/v1/ProgrammedResponse.ts';
 import { dataPlaneOf, hasDataPlane, isProxy, whyNotQueryable } from '../../../proto/networks/data-plane.ts';
 import type { NetworkId, NodeId, ServiceId, TaskId } from '../../../proto/objects/ids.ts';
@@ -26,17 +24,8 @@ import { Coalescer } from '../coalescer.ts';
 import type { StatusChange } from '../status-batch.ts';
 import { AttachmentRecords } from './container-attachments.ts';
 import { drainTimeoutMs, EndpointDrains } from './endpoint-draining.ts';
-import {
-  isDraining,
-  isEndpoint,
-  networkIdsOf,
-  networkStateOf,
-  nodesReaching,
-  relevantNetworks,
-  serviceIdsOn,
-  serviceStateOf,
-  stateForNode,
-} from './endpoint-state.ts';
+import { isDraining, isEndpoint, networkIdsOf, nodesReaching, relevantNetworks } from './endpoint-state.ts';
+import { EndpointUpdates, type NodeProgress } from './endpoint-updates.ts';
 import { NodeProblems } from './node-problems.ts';
 import { NodeQueries } from './node-queries.ts';
 
@@ -61,40 +50,13 @@ export interface WatchHandle extends StreamHandle {
   report(report: EndpointsReport): void;
 }
 
-interface Watcher {
-  readonly nodeId: NodeId;
+interface Watcher extends NodeProgress {
   readonly sink: Sink<EndpointsUpdate>;
   readonly coalescer: Coalescer;
-  /** The items that were sent, by id. */
-  readonly networks: Map<NetworkId, SentItem>;
-  readonly services: Map<ServiceId, SentItem>;
-  dirtyNetworks: Set<NetworkId> | 'all';
-  dirtyServices: Set<ServiceId>;
-  /** The responses to attachment requests that were sent last, as text. */
-  attachments: string;
-  isFirst: boolean;
-  /** Index of the last update that was sent. */
-  sent: number;
-  /** Index of the last update that the node has programmed. */
-  confirmed: number;
   /** The time of the first change since the last update. */
   changedAtMs: number | undefined;
   /** Sent updates that are not confirmed yet, with the times of their changes. */
   unconfirmed: { readonly revision: number; readonly atMs: number }[];
-}
-
-/** An item as it was sent, and the revision of its update. */
-interface SentItem {
-  readonly text: string;
-  readonly revision: number;
-}
-
-/** The items of an update. */
-interface Items {
-  readonly networks: OverlayNetwork[];
-  readonly removed_networks: string[];
-  readonly services: OverlayService[];
-  readonly removed_services: string[];
 }
 
 export class EndpointPublisher {
@@ -104,12 +66,7 @@ export class EndpointPublisher {
   readonly #problems: NodeProblems;
   readonly #queries: NodeQueries;
   readonly #attachments: AttachmentRecords;
-  readonly #publicKeys = new Map<string, string>();
-  /** States of services, computed once for all nodes until something in them changes. */
-  readonly #serviceStates = new Map<
-    ServiceId,
-    { readonly state: OverlayService | undefined; readonly text: string }
-  >();
+  readonly #updates: EndpointUpdates;
   #flush: Timer | undefined;
   #flushedAtMs = Number.NEGATIVE_INFINITY;
 
@@ -120,6 +77,7 @@ export class EndpointPublisher {
     this.#queries = new NodeQueries(options.clock);
     const onRefused = (nodeId: NodeId) => this.#watchers.get(nodeId)?.coalescer.wake();
     this.#attachments = new AttachmentRecords({ ...options, onRefused });
+    this.#updates = new EndpointUpdates(options.store, this.#attachments);
   }
 
   /**
@@ -182,32 +140,8 @@ export class EndpointPublisher {
     for (const nodeId of [...this.#watchers.keys()]) this.#close(nodeId, error);
   }
 
-  /** Which nodes have programmed which parts of a network. */
   programmed(networkId: NetworkId): ProgrammedResponse {
-    const { store } = this.#options;
-    const services = [...serviceIdsOn(store, [networkId])].flatMap((id) => {
-      const { state } = this.#serviceState(id);
-      return state !== undefined && concerns(state, new Set([networkId])) ? [{ id, state }] : [];
-    });
-    const nodes = store.find('node', 'network', networkId).map((node): ProgrammedNode => {
-      const watcher = this.#watchers.get(node.ID);
-      if (watcher === undefined || watcher.isFirst) return { node_id: node.ID, watches: false };
-      const network = JSON.stringify(this.#networkState(node, networkId));
-      return {
-        node_id: node.ID,
-        watches: true,
-        told: String(watcher.sent),
-        confirmed: String(watcher.confirmed),
-        network: revisionOf(watcher.networks.get(networkId), network),
-        services: Object.fromEntries(
-          services.flatMap(({ id }) => {
-            const revision = revisionOf(watcher.services.get(id), this.#serviceState(id, node).text);
-            return revision === '' ? [] : [[id, revision]];
-          }),
-        ),
-      };
-    });
-    return { services: services.map(({ state }) => state), nodes };
+    return this.#updates.programmed(networkId, this.#watchers);
   }
 
   /**
@@ -237,7 +171,7 @@ export class EndpointPublisher {
   /** Must be called with each commit before agents are sent anything about it. */
   onCommit(commit: Commit): void {
     if (commit.kind === 'restored') {
-      this.#serviceStates.clear();
+      this.#updates.forget();
       for (const watcher of this.#watchers.values()) {
         watcher.dirtyNetworks = 'all';
         watcher.coalescer.wake();
@@ -248,7 +182,7 @@ export class EndpointPublisher {
     const networks = new Set<NetworkId>();
     for (const event of commit.events) this.#collectChanges(event, services, networks);
     if (services.size + networks.size === 0) return;
-    for (const id of services) this.#serviceStates.delete(id);
+    this.#updates.forget(services);
     for (const watcher of this.#watchers.values()) {
       for (const id of services) watcher.dirtyServices.add(id);
       if (watcher.dirtyNetworks !== 'all') for (const id of networks) watcher.dirtyNetworks.add(id);
@@ -316,7 +250,7 @@ export class EndpointPublisher {
 
   #onReport(watcher: Watcher, report: EndpointsReport): void {
     const key = report.wireguard_public_key ?? '';
-    if (key !== (this.#publicKeys.get(watcher.nodeId) ?? '')) this.#onPublicKey(watcher.nodeId, key);
+    if (key !== (this.#updates.publicKeys.get(watcher.nodeId) ?? '')) this.#onPublicKey(watcher.nodeId, key);
     watcher.confirmed = Number(report.revision || 0);
     this.#observeConfirmed(watcher);
     this.#drains.confirmed(watcher.nodeId, watcher.confirmed);
@@ -336,7 +270,7 @@ export class EndpointPublisher {
   }
 
   #onPublicKey(nodeId: NodeId, key: string): void {
-    this.#publicKeys.set(nodeId, key);
+    this.#updates.publicKeys.set(nodeId, key);
     const node = this.#options.store.get('node', nodeId);
     const networks = node === undefined ? [] : networkIdsOf(node);
     for (const watcher of this.#watchers.values()) {
@@ -357,7 +291,7 @@ export class EndpointPublisher {
 
   #sendUpdate(watcher: Watcher): Promise<void> | undefined {
     const { store } = this.#options;
-    const update = this.#updateFor(watcher);
+    const update = this.#updates.updateFor(watcher);
     const index = store.index;
     const sentServices = new Set([
       ...(update?.services ?? []).map(({ id }) => id),
@@ -376,117 +310,11 @@ export class EndpointPublisher {
       data_path_port: store.cluster()?.DataPathPort ?? 0,
     });
   }
-
-  /** The update for the node; undefined when there is nothing to send. */
-  #updateFor(
-    watcher: Watcher,
-  ): (Items & Pick<EndpointsUpdate, 'complete' | 'attachments' | 'has_attachments'>) | undefined {
-    const { store } = this.#options;
-    const node = store.get('node', watcher.nodeId);
-    if (node === undefined) return undefined;
-    const relevant = relevantNetworks(store, node);
-    const networksBefore = new Set(watcher.networks.keys());
-    const isComplete = watcher.dirtyNetworks === 'all';
-    const dirty = watcher.dirtyNetworks === 'all' ? relevant : watcher.dirtyNetworks;
-    watcher.dirtyNetworks = new Set();
-    const update: Items = { networks: [], removed_networks: [], services: [], removed_services: [] };
-    for (const id of new Set([...dirty, ...networksBefore])) {
-      if (!dirty.has(id) && relevant.has(id)) continue;
-      const state = relevant.has(id) ? this.#networkState(node, id) : undefined;
-      recordDifference(watcher.networks, id, state, update.networks, update.removed_networks, store.index);
-    }
-    const services = watcher.dirtyServices;
-    watcher.dirtyServices = new Set();
-    // When a network was added or removed, so were its services.
-    const networksChanged =
-      isComplete ||
-      [...relevant].some((id) => (isProxy(node) ? dirty.has(id) : !networksBefore.has(id))) ||
-      update.removed_networks.length > 0;
-    if (networksChanged)
-      for (const id of [...serviceIdsOn(store, relevant), ...watcher.services.keys()]) services.add(id);
-    for (const id of services) {
-      const { state, text } = this.#serviceState(id, node);
-      const isConcerned = state !== undefined && concerns(state, relevant);
-      recordDifference(
-        watcher.services,
-        id,
-        isConcerned ? state : undefined,
-        update.services,
-        update.removed_services,
-        store.index,
-        text,
-      );
-    }
-    const isFirst = watcher.isFirst;
-    watcher.isFirst = false;
-    const attachments = this.#attachments.responses(node);
-    const text = JSON.stringify(attachments);
-    const sendsAttachments = isFirst || text !== watcher.attachments;
-    watcher.attachments = text;
-    const isEmpty = Object.values(update).every((list: readonly unknown[]) => list.length === 0);
-    if (isEmpty && !sendsAttachments) return undefined;
-    return {
-      ...update,
-      complete: isFirst,
-      ...(sendsAttachments ? { attachments, has_attachments: true } : {}),
-    };
-  }
-
-  #networkState(node: ClusterNode, id: NetworkId): OverlayNetwork | undefined {
-    if (isProxy(node)) return undefined;
-    return networkStateOf(this.#options.store, node, id, (nodeId) => this.#publicKeys.get(nodeId) ?? '');
-  }
-
-  /** The full state of a service, or the state for `node`. */
-  #serviceState(id: ServiceId, node?: ClusterNode) {
-    let cached = this.#serviceStates.get(id);
-    if (cached === undefined) {
-      const state = serviceStateOf(this.#options.store, id);
-      cached = { state, text: JSON.stringify(state) };
-      if (state !== undefined) this.#serviceStates.set(id, cached);
-    }
-    const state = cached.state && node ? stateForNode(node, cached.state) : cached.state;
-    if (state !== cached.state) return { state, text: JSON.stringify(state) };
-    return cached;
-  }
-}
-
-/** Compares an item with what was sent: adds it to `changed` or `removed`, and records it in `sent`. */
-function recordDifference<Id extends string, Item extends object>(
-  sent: Map<Id, SentItem>,
-  id: Id,
-  state: Item | undefined,
-  changed: Item[],
-  removed: string[],
-  revision: number,
-  text = JSON.stringify(state),
-): void {
-  if (state === undefined) {
-    if (sent.delete(id)) removed.push(id);
-    return;
-  }
-  if (sent.get(id)?.text === text) return;
-  sent.set(id, { text, revision });
-  changed.push(state);
-}
-
-/** The revision of the update with which the item's present state was sent; empty when it has not been sent. */
-function revisionOf(sent: SentItem | undefined, text: string): string {
-  return sent?.text === text ? String(sent.revision) : '';
 }
 
 /** Whether the node may send connections to tasks of other nodes, and is able to confirm that it stopped. */
 function mustConfirm(node: ClusterNode): boolean {
   return node.Status.State !== 'down' && hasDataPlane(node);
-}
-
-function concerns(service: OverlayService, networks: ReadonlySet<string>): boolean {
-  return (
-    (service.networks ?? []).some(({ network_id }) => networks.has(network_id ?? '')) ||
-    (service.endpoints ?? []).some(({ addresses }) =>
-      Object.keys(addresses ?? {}).some((id) => networks.has(id)),
-    )
-  );
 }
 
 function isUnchangedEndpoint({ op, object, previous }: Extract<StoreEvent, { kind: 'task' }>): boolean {

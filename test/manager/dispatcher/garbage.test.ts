@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { dockerDescription, dockerTime } from '../../../manager/dispatcher/message-conversion.ts';
+import { dockerDescription } from '../../../manager/dispatcher/messages/node-messages.ts';
 import { changeForReport } from '../../../manager/dispatcher/status-batch.ts';
 import { asId, type NodeId } from '../../../proto/objects/ids.ts';
 import { taskStateOfWire, taskStates } from '../../../proto/objects/task-state.ts';
+import { dockerTime } from '../../../proto/rpc/wire-values.ts';
 import { makeTask, TestBed } from './cluster.ts';
 
 /** Everything that the decoder can return: any field may be missing, and numbers may have any value. */

@@ -1,20 +1,21 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { wireContainerSpec, wireDuration } from '../../../manager/dispatcher/container-spec.ts';
+import { wireContainerSpec, wireDuration } from '../../../manager/dispatcher/messages/container-spec.ts';
 import {
   dockerDescription,
-  dockerTaskStatus,
-  dockerTime,
   wireNode,
   wireNodeDescription,
+} from '../../../manager/dispatcher/messages/node-messages.ts';
+import {
+  dockerTaskStatus,
   wireTask,
   wireTaskStatus,
-  wireTimestamp,
-} from '../../../manager/dispatcher/message-conversion.ts';
+} from '../../../manager/dispatcher/messages/task-messages.ts';
 import { newMeta } from '../../../manager/model/change.ts';
 import { asId, type NetworkId } from '../../../proto/objects/ids.ts';
 import type { ContainerSpec, Network, NodeDescription, TaskStatus } from '../../../proto/objects/objects.ts';
 import { loadPackage } from '../../../proto/rpc/grpc.ts';
+import { dockerTime, wireTimestamp } from '../../../proto/rpc/wire-values.ts';
 import { makeCluster, makeNode, makeRevision, makeService, makeTask } from './cluster.ts';
 
 /** The message that a receiver decodes for `assignments`, through the real encoding. */

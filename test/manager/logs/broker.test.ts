@@ -1,15 +1,11 @@
 import assert from 'node:assert/strict';
 import { LogBroker, nodeTimeoutMs } from '../../../manager/logs/broker.ts';
-import {
-  type LogOptions,
-  millisecondsOf,
-  wireLogOptions,
-  wireTime,
-} from '../../../manager/logs/message-conversion.ts';
+import { type LogOptions, wireLogOptions } from '../../../manager/logs/message-conversion.ts';
 import type { SubscribeLogsMessage__Output } from '../../../proto/generated/docker/swarmkit/v1/SubscribeLogsMessage.ts';
 import type { SubscriptionMessage__Output } from '../../../proto/generated/docker/swarmkit/v1/SubscriptionMessage.ts';
 import type { Timestamp__Output as WireTimestamp } from '../../../proto/generated/google/protobuf/Timestamp.ts';
 import { asId, type NodeId } from '../../../proto/objects/ids.ts';
+import { millisecondsOf, wireTime } from '../../../proto/rpc/wire-values.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { settle } from '../../simulation/effects/clock.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';

@@ -12,11 +12,7 @@ import type {
   Stream,
   StreamHandlers,
 } from '../../../agent/dispatcher-client.ts';
-import {
-  millisecondsOf,
-  type WireAssignments,
-  type WireSessionMessage,
-} from '../../../agent/message-conversion.ts';
+import type { WireAssignments, WireSessionMessage } from '../../../agent/message-conversion.ts';
 import type { Dispatcher } from '../../../manager/dispatcher/dispatcher.ts';
 import { notLeader } from '../../../manager/dispatcher/session-errors.ts';
 import type { Message } from '../../../manager/raft/core/types.ts';
@@ -32,6 +28,7 @@ import type { UsageSubscription__Output as UsageSubscription } from '../../../pr
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { loadPackage } from '../../../proto/rpc/grpc.ts';
 import type { DuplexHandle, StreamHandle } from '../../../proto/rpc/grpc-stream.ts';
+import { millisecondsOf } from '../../../proto/rpc/wire-values.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { connectionRefused, type Endpoint, StreamPipe } from '../effects/network.ts';
 import { refuseClient, refuseServer } from './certificates.ts';
@@ -236,7 +233,7 @@ export function dispatcherOver(
         }),
       heartbeat: async (sessionId, timeoutMs) => {
         const answer = await ask(timeoutMs, (dispatcher) => dispatcher.heartbeat(nodeId, sessionId));
-        return millisecondsOf(answer.period) ?? 0;
+        return millisecondsOf(answer.period);
       },
       updateTaskStatus: async (sessionId, updates) => {
         const request = overWire<{ updates?: never[] }>('UpdateTaskStatus', 'request', {

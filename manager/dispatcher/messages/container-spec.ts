@@ -1,25 +1,31 @@
 /** Converts a service's container spec to the worker protocol's message, field by field. Pure. */
-import type { ConfigReference__Output as WireConfigReference } from '../../proto/generated/docker/swarmkit/v1/ConfigReference.ts';
+import type { ConfigReference__Output as WireConfigReference } from '../../../proto/generated/docker/swarmkit/v1/ConfigReference.ts';
 import type {
   ContainerSpec__Output as WireContainerSpec,
   _docker_swarmkit_v1_ContainerSpec_Isolation__Output as WireIsolation,
-} from '../../proto/generated/docker/swarmkit/v1/ContainerSpec.ts';
-import type { Driver__Output as WireDriver } from '../../proto/generated/docker/swarmkit/v1/Driver.ts';
-import type { FileTarget__Output as WireFileTarget } from '../../proto/generated/docker/swarmkit/v1/FileTarget.ts';
-import type { HealthConfig__Output as WireHealthConfig } from '../../proto/generated/docker/swarmkit/v1/HealthConfig.ts';
+} from '../../../proto/generated/docker/swarmkit/v1/ContainerSpec.ts';
+import type { Driver__Output as WireDriver } from '../../../proto/generated/docker/swarmkit/v1/Driver.ts';
+import type { FileTarget__Output as WireFileTarget } from '../../../proto/generated/docker/swarmkit/v1/FileTarget.ts';
+import type { HealthConfig__Output as WireHealthConfig } from '../../../proto/generated/docker/swarmkit/v1/HealthConfig.ts';
 import type {
   _docker_swarmkit_v1_Mount_Consistency__Output as WireConsistency,
   Mount__Output as WireMount,
   _docker_swarmkit_v1_Mount_Type__Output as WireMountType,
   _docker_swarmkit_v1_Mount_BindOptions_Propagation__Output as WirePropagation,
-} from '../../proto/generated/docker/swarmkit/v1/Mount.ts';
-import type { Privileges__Output as WirePrivileges } from '../../proto/generated/docker/swarmkit/v1/Privileges.ts';
-import type { SecretReference__Output as WireSecretReference } from '../../proto/generated/docker/swarmkit/v1/SecretReference.ts';
-import type { Task__Output as WireTask } from '../../proto/generated/docker/swarmkit/v1/Task.ts';
-import type { Duration__Output as WireDuration } from '../../proto/generated/google/protobuf/Duration.ts';
-import type { ContainerSpec, Driver, FileTarget, HealthConfig, Mount } from '../../proto/objects/objects.ts';
-import { parseTmpfsOptions } from '../../proto/options/tmpfs-options.ts';
-import { paddedRegistryAuth } from '../../proto/syntax/image-registry.ts';
+} from '../../../proto/generated/docker/swarmkit/v1/Mount.ts';
+import type { Privileges__Output as WirePrivileges } from '../../../proto/generated/docker/swarmkit/v1/Privileges.ts';
+import type { SecretReference__Output as WireSecretReference } from '../../../proto/generated/docker/swarmkit/v1/SecretReference.ts';
+import type { Task__Output as WireTask } from '../../../proto/generated/docker/swarmkit/v1/Task.ts';
+import type { Duration__Output as WireDuration } from '../../../proto/generated/google/protobuf/Duration.ts';
+import type {
+  ContainerSpec,
+  Driver,
+  FileTarget,
+  HealthConfig,
+  Mount,
+} from '../../../proto/objects/objects.ts';
+import { parseTmpfsOptions } from '../../../proto/options/tmpfs-options.ts';
+import { paddedRegistryAuth } from '../../../proto/syntax/image-registry.ts';
 
 const nanosPerSecond = 1_000_000_000;
 

@@ -1,0 +1,204 @@
+import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
+import type { OverlayNetwork } from '../../../proto/generated/shoal/v1/OverlayNetwork.ts';
+import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
+import type { ProgrammedNode } from '../../../proto/generated/shoal/v1/ProgrammedNode.ts';
+import type { ProgrammedResponse } from '../../../proto/generated/shoal/v1/ProgrammedResponse.ts';
+import { isProxy } from '../../../proto/networks/data-plane.ts';
+import type { NetworkId, NodeId, ServiceId } from '../../../proto/objects/ids.ts';
+import type { ClusterNode } from '../../../proto/objects/objects.ts';
+import type { View } from '../../model/view.ts';
+import type { AttachmentRecords } from './container-attachments.ts';
+import {
+  networkStateOf,
+  relevantNetworks,
+  serviceIdsOn,
+  serviceStateOf,
+  stateForNode,
+} from './endpoint-state.ts';
+
+/** An item as it was sent, and the revision of its update. */
+interface SentItem {
+  readonly text: string;
+  readonly revision: number;
+}
+
+/** The items of an update. */
+interface Items {
+  readonly networks: OverlayNetwork[];
+  readonly removed_networks: string[];
+  readonly services: OverlayService[];
+  readonly removed_services: string[];
+}
+
+/** What a node's data plane was sent, what has changed since, and what it has confirmed. */
+export interface NodeProgress {
+  readonly nodeId: NodeId;
+  /** The items that were sent, by id. */
+  readonly networks: Map<NetworkId, SentItem>;
+  readonly services: Map<ServiceId, SentItem>;
+  dirtyNetworks: Set<NetworkId> | 'all';
+  dirtyServices: Set<ServiceId>;
+  /** The responses to attachment requests that were sent last, as text. */
+  attachments: string;
+  isFirst: boolean;
+  /** Index of the last update that was sent. */
+  sent: number;
+  /** Index of the last update that the node has programmed. */
+  confirmed: number;
+}
+
+export class EndpointUpdates {
+  readonly #store: View;
+  readonly #attachments: AttachmentRecords;
+  /** The WireGuard keys that the nodes have reported. */
+  readonly publicKeys = new Map<string, string>();
+  /** States of services, computed once for all nodes until something in them changes. */
+  readonly #serviceStates = new Map<
+    ServiceId,
+    { readonly state: OverlayService | undefined; readonly text: string }
+  >();
+
+  constructor(store: View, attachments: AttachmentRecords) {
+    this.#store = store;
+    this.#attachments = attachments;
+  }
+
+  /** Drops the cached states of services that have changed. */
+  forget(services: Iterable<ServiceId> = this.#serviceStates.keys()): void {
+    for (const id of services) this.#serviceStates.delete(id);
+  }
+
+  /** Which nodes have programmed which parts of a network. */
+  programmed(networkId: NetworkId, watchers: ReadonlyMap<NodeId, NodeProgress>): ProgrammedResponse {
+    const store = this.#store;
+    const services = [...serviceIdsOn(store, [networkId])].flatMap((id) => {
+      const { state } = this.#serviceState(id);
+      return state !== undefined && concerns(state, new Set([networkId])) ? [{ id, state }] : [];
+    });
+    const nodes = store.find('node', 'network', networkId).map((node): ProgrammedNode => {
+      const watcher = watchers.get(node.ID);
+      if (watcher === undefined || watcher.isFirst) return { node_id: node.ID, watches: false };
+      const network = JSON.stringify(this.#networkState(node, networkId));
+      return {
+        node_id: node.ID,
+        watches: true,
+        told: String(watcher.sent),
+        confirmed: String(watcher.confirmed),
+        network: revisionOf(watcher.networks.get(networkId), network),
+        services: Object.fromEntries(
+          services.flatMap(({ id }) => {
+            const revision = revisionOf(watcher.services.get(id), this.#serviceState(id, node).text);
+            return revision === '' ? [] : [[id, revision]];
+          }),
+        ),
+      };
+    });
+    return { services: services.map(({ state }) => state), nodes };
+  }
+
+  /** The update for the node; undefined when there is nothing to send. */
+  updateFor(
+    watcher: NodeProgress,
+  ): (Items & Pick<EndpointsUpdate, 'complete' | 'attachments' | 'has_attachments'>) | undefined {
+    const store = this.#store;
+    const node = store.get('node', watcher.nodeId);
+    if (node === undefined) return undefined;
+    const relevant = relevantNetworks(store, node);
+    const networksBefore = new Set(watcher.networks.keys());
+    const isComplete = watcher.dirtyNetworks === 'all';
+    const dirty = watcher.dirtyNetworks === 'all' ? relevant : watcher.dirtyNetworks;
+    watcher.dirtyNetworks = new Set();
+    const update: Items = { networks: [], removed_networks: [], services: [], removed_services: [] };
+    for (const id of new Set([...dirty, ...networksBefore])) {
+      if (!dirty.has(id) && relevant.has(id)) continue;
+      const state = relevant.has(id) ? this.#networkState(node, id) : undefined;
+      recordDifference(watcher.networks, id, state, update.networks, update.removed_networks, store.index);
+    }
+    const services = watcher.dirtyServices;
+    watcher.dirtyServices = new Set();
+    // When a network was added or removed, so were its services.
+    const networksChanged =
+      isComplete ||
+      [...relevant].some((id) => (isProxy(node) ? dirty.has(id) : !networksBefore.has(id))) ||
+      update.removed_networks.length > 0;
+    if (networksChanged)
+      for (const id of [...serviceIdsOn(store, relevant), ...watcher.services.keys()]) services.add(id);
+    for (const id of services) {
+      const { state, text } = this.#serviceState(id, node);
+      const isConcerned = state !== undefined && concerns(state, relevant);
+      recordDifference(
+        watcher.services,
+        id,
+        isConcerned ? state : undefined,
+        update.services,
+        update.removed_services,
+        store.index,
+        text,
+      );
+    }
+    const isFirst = watcher.isFirst;
+    watcher.isFirst = false;
+    const attachments = this.#attachments.responses(node);
+    const text = JSON.stringify(attachments);
+    const sendsAttachments = isFirst || text !== watcher.attachments;
+    watcher.attachments = text;
+    const isEmpty = Object.values(update).every((list: readonly unknown[]) => list.length === 0);
+    if (isEmpty && !sendsAttachments) return undefined;
+    return {
+      ...update,
+      complete: isFirst,
+      ...(sendsAttachments ? { attachments, has_attachments: true } : {}),
+    };
+  }
+
+  #networkState(node: ClusterNode, id: NetworkId): OverlayNetwork | undefined {
+    if (isProxy(node)) return undefined;
+    return networkStateOf(this.#store, node, id, (nodeId) => this.publicKeys.get(nodeId) ?? '');
+  }
+
+  /** The full state of a service, or the state for `node`. */
+  #serviceState(id: ServiceId, node?: ClusterNode) {
+    let cached = this.#serviceStates.get(id);
+    if (cached === undefined) {
+      const state = serviceStateOf(this.#store, id);
+      cached = { state, text: JSON.stringify(state) };
+      if (state !== undefined) this.#serviceStates.set(id, cached);
+    }
+    const state = cached.state && node ? stateForNode(node, cached.state) : cached.state;
+    if (state !== cached.state) return { state, text: JSON.stringify(state) };
+    return cached;
+  }
+}
+
+/** Compares an item with what was sent: adds it to `changed` or `removed`, and records it in `sent`. */
+function recordDifference<Id extends string, Item extends object>(
+  sent: Map<Id, SentItem>,
+  id: Id,
+  state: Item | undefined,
+  changed: Item[],
+  removed: string[],
+  revision: number,
+  text = JSON.stringify(state),
+): void {
+  if (state === undefined) {
+    if (sent.delete(id)) removed.push(id);
+    return;
+  }
+  if (sent.get(id)?.text === text) return;
+  sent.set(id, { text, revision });
+  changed.push(state);
+}
+
+/** The revision of the update with which the item's present state was sent; empty when it has not been sent. */
+function revisionOf(sent: SentItem | undefined, text: string): string {
+  return sent?.text === text ? String(sent.revision) : '';
+}
+
+function concerns(service: OverlayService, networks: ReadonlySet<string>): boolean {
+  return (
+    (service.networks ?? []).some(({ network_id }) => networks.has(network_id ?? '')) ||
+    (service.endpoints ?? []).some(({ addresses }) =>
+      Object.keys(addresses ?? {}).some((id) => networks.has(id)),
+    )
+  );
+}

@@ -1,0 +1,146 @@
+import type { EncryptionKey__Output as WireKey } from '../../../proto/generated/docker/swarmkit/v1/EncryptionKey.ts';
+import type { Node__Output as WireNode } from '../../../proto/generated/docker/swarmkit/v1/Node.ts';
+import type { NodeDescription__Output as WireNodeDescription } from '../../../proto/generated/docker/swarmkit/v1/NodeDescription.ts';
+import type { WeightedPeer__Output as WirePeer } from '../../../proto/generated/docker/swarmkit/v1/WeightedPeer.ts';
+import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
+import type { Cluster, ClusterNode, NodeDescription, NodeRole } from '../../../proto/objects/objects.ts';
+import { dockerGenericResource, wireGenericResource, wireTlsInfo } from '../../../proto/rpc/wire-values.ts';
+import { type NetworkOf, wireAttachment, wireMeta } from './object-messages.ts';
+
+/** SwarmKit's weight for managers. Workers choose a manager by it. */
+const managerWeight = '10';
+
+/** The weight of followers when workers should try the leader first. */
+const otherWeight = '1';
+
+/** Whether the node's agent is Shoal's: it reports its engine's id in a label, and a stock engine does not. */
+export function isShoalAgent(description: WireNodeDescription | undefined): boolean {
+  return description?.engine?.labels?.[engineIdLabel] !== undefined;
+}
+
+/** Whether a stored node's agent is a stock Docker Engine. */
+export function isStockEngine(node: ClusterNode): boolean {
+  return node.Description.Engine.Labels[engineIdLabel] === undefined;
+}
+
+function wireRole(role: NodeRole): 'MANAGER' | 'WORKER' {
+  return role === 'manager' ? 'MANAGER' : 'WORKER';
+}
+
+/**
+ * The node as it is sent to its agent. A stock engine with the role manager would start SwarmKit's manager, which
+ * can't join our Raft group, so its role is always worker.
+ */
+export function wireNode(node: ClusterNode, network: NetworkOf): WireNode {
+  const stock = isStockEngine(node);
+  const role = (wanted: NodeRole) => (stock ? 'WORKER' : wireRole(wanted));
+  const certificate = node.Private.Certificate;
+  return {
+    id: node.ID,
+    meta: wireMeta(node),
+    spec: {
+      annotations: { name: node.Spec.Name, labels: { ...node.Spec.Labels } },
+      desired_role: role(node.Spec.Role),
+      membership: 'ACCEPTED',
+      availability: node.Spec.Availability.toUpperCase() as 'ACTIVE' | 'PAUSE' | 'DRAIN',
+    },
+    description: wireNodeDescription(node.Description),
+    status: {
+      state: node.Status.State.toUpperCase() as 'UNKNOWN' | 'DOWN' | 'READY' | 'DISCONNECTED',
+      message: node.Status.Message,
+      addr: node.Status.Addr,
+    },
+    role: role(node.Private.Role),
+    certificate: {
+      role: role(node.Private.Role),
+      cn: node.ID,
+      status: {
+        state: (certificate?.State ?? 'issued').toUpperCase() as 'PENDING' | 'ISSUED' | 'ROTATE',
+      },
+    },
+    attachments: (node.Attachments ?? []).flatMap((attachment) => wireAttachment(attachment, network)),
+  };
+}
+
+/** The managers that a worker can connect to: members of the Raft group, with the address of their cluster port. */
+export function wireManagers(nodes: readonly ClusterNode[]): WirePeer[] {
+  return nodes
+    .filter((node) => node.ManagerStatus?.Addr)
+    .map((node) => ({ peer: { node_id: node.ID, addr: node.ManagerStatus!.Addr }, weight: managerWeight }));
+}
+
+/** A member of the Raft group; `address` is host:port. */
+export interface ManagerPeer {
+  readonly nodeId: string;
+  readonly address: string;
+}
+
+/** The list of managers from a follower: the presumed leader first, then the others in case it has failed. */
+export function wireLeader(leader: ManagerPeer, managers: readonly ManagerPeer[]): WirePeer[] {
+  const others = managers.filter(({ nodeId }) => nodeId !== leader.nodeId);
+  return [leader, ...others].map((one) => ({
+    peer: { node_id: one.nodeId, addr: one.address },
+    weight: one === leader ? managerWeight : otherWeight,
+  }));
+}
+
+/** The keys of stock workers' overlay networks. */
+export function wireNetworkKeys(cluster: Cluster): WireKey[] {
+  return cluster.Private.NetworkKeys.map((key) => ({
+    subsystem: key.Subsystem,
+    algorithm: 'AES_128_GCM',
+    key: Buffer.from(key.Key, 'base64'),
+    lamport_time: String(key.LamportTime),
+  }));
+}
+
+/** Converts a node's description. Missing fields become empty or zero. */
+export function dockerDescription(description: WireNodeDescription | undefined): NodeDescription {
+  const engine = description?.engine;
+  const tls = description?.tls_info;
+  const generic = (description?.resources?.generic ?? []).map(dockerGenericResource);
+  return {
+    Hostname: description?.hostname ?? '',
+    Platform: {
+      Architecture: description?.platform?.architecture ?? '',
+      OS: description?.platform?.os ?? '',
+    },
+    Resources: {
+      NanoCPUs: Number(description?.resources?.nano_cpus ?? 0),
+      MemoryBytes: Number(description?.resources?.memory_bytes ?? 0),
+      ...(generic.length > 0 && { GenericResources: generic }),
+    },
+    Engine: {
+      EngineVersion: engine?.engine_version ?? '',
+      Labels: { ...engine?.labels },
+      Plugins: (engine?.plugins ?? []).map((plugin) => ({
+        Type: plugin.type ?? '',
+        Name: plugin.name ?? '',
+      })),
+    },
+    TLSInfo: {
+      TrustRoot: tls?.trust_root?.toString('utf8') ?? '',
+      CertIssuerSubject: tls?.cert_issuer_subject?.toString('base64') ?? '',
+      CertIssuerPublicKey: tls?.cert_issuer_public_key?.toString('base64') ?? '',
+    },
+  };
+}
+
+/** The inverse of dockerDescription. */
+export function wireNodeDescription(description: NodeDescription): WireNodeDescription {
+  return {
+    hostname: description.Hostname,
+    platform: { architecture: description.Platform.Architecture, os: description.Platform.OS },
+    resources: {
+      nano_cpus: String(description.Resources.NanoCPUs),
+      memory_bytes: String(description.Resources.MemoryBytes),
+      generic: (description.Resources.GenericResources ?? []).map(wireGenericResource),
+    },
+    engine: {
+      engine_version: description.Engine.EngineVersion,
+      labels: { ...description.Engine.Labels },
+      plugins: description.Engine.Plugins.map((plugin) => ({ type: plugin.Type, name: plugin.Name })),
+    },
+    tls_info: wireTlsInfo(description.TLSInfo),
+  };
+}

@@ -1,0 +1,207 @@
+/**
+ * Converts tasks and their statuses from and to the worker protocol's messages. Pure.
+ *
+ * Messages have the form in which a receiver decodes them (64-bit integers and enumerations as strings, bytes as
+ * Buffer), so that a simulated agent can use them without a transport.
+ */
+
+import type { Endpoint__Output as WireEndpoint } from '../../../proto/generated/docker/swarmkit/v1/Endpoint.ts';
+import type { PortConfig__Output as WirePort } from '../../../proto/generated/docker/swarmkit/v1/PortConfig.ts';
+import type { Task__Output as WireTask } from '../../../proto/generated/docker/swarmkit/v1/Task.ts';
+import type { TaskSpec__Output as WireTaskSpec } from '../../../proto/generated/docker/swarmkit/v1/TaskSpec.ts';
+import type { TaskStatus__Output as WireTaskStatus } from '../../../proto/generated/docker/swarmkit/v1/TaskStatus.ts';
+import type {
+  Cluster,
+  Labels,
+  PortConfig,
+  Service,
+  ServiceRevision,
+  Task,
+  TaskSpec,
+  TaskStatus,
+} from '../../../proto/objects/objects.ts';
+import { taskStateOfWire, wireTaskState } from '../../../proto/objects/task-state.ts';
+import { privilegesOf } from '../../../proto/options/privilege-grants.ts';
+import { privilegesLabel } from '../../../proto/options/privileges.ts';
+import { dockerTime, wireGenericResource, wireTimestamp } from '../../../proto/rpc/wire-values.ts';
+import { withCurrentCredentials } from '../../model/services/pull-credentials.ts';
+import { wireContainerSpec, wireDriver, wireDuration, wireInteger } from './container-spec.ts';
+import { type NetworkOf, wireAttachment, wireMeta, wirePredefined } from './object-messages.ts';
+
+/** The objects that a task's message consists of. The service is absent when it is being removed. */
+export interface TaskParts {
+  readonly task: Task;
+  readonly revision: ServiceRevision;
+  readonly service: Service | undefined;
+  readonly cluster: Cluster | undefined;
+  readonly network: NetworkOf;
+}
+
+/** The task as it is sent to its node, with its last stored status. */
+export function wireTask(parts: TaskParts): WireTask {
+  const { task, revision, service, cluster } = parts;
+  const template = (service ? withCurrentCredentials(service, revision.Spec) : revision.Spec).TaskTemplate;
+  const logDriver = wireDriver(template.LogDriver ?? cluster?.Spec.TaskDefaults.LogDriver);
+  return {
+    id: task.ID,
+    meta: wireMeta(task),
+    spec: wireTaskSpec(template),
+    spec_version: { index: String(revision.Version.Index) },
+    service_id: task.ServiceID,
+    slot: wireInteger(task.Slot),
+    node_id: task.NodeID,
+    annotations: {
+      name: `${revision.Spec.Name}.${task.Slot || task.NodeID || ''}.${task.ID}`,
+      labels: { ...task.Labels, ...privilegesAsLabel(revision.Spec.Labels) },
+    },
+    service_annotations: { name: revision.Spec.Name, labels: { ...revision.Spec.Labels } },
+    status: wireTaskStatus(task.Status),
+    desired_state: wireTaskState(task.DesiredState),
+    networks: [
+      ...(template.Networks ?? []).flatMap(({ Target }) => wirePredefined(Target)),
+      ...(task.NetworksAttachments ?? []).flatMap((one) => wireAttachment(one, parts.network)),
+    ],
+    endpoint: wireEndpoint(parts),
+    log_driver: logDriver,
+    job_iteration: task.JobIteration && { index: String(task.JobIteration.Index) },
+    assigned_generic_resources: (task.AssignedGenericResources ?? []).map(wireGenericResource),
+  };
+}
+
+/** The privileges that the cluster allowed when the revision was accepted. */
+function privilegesAsLabel(labels: Labels): Labels {
+  const privileges = privilegesOf(labels);
+  return privileges ? { [privilegesLabel]: JSON.stringify(privileges) } : {};
+}
+
+function wireInt64Value(value: number | undefined): { value: string } | undefined {
+  return value === undefined ? undefined : { value: String(value) };
+}
+
+function wireTaskSpec(spec: TaskSpec): WireTaskSpec {
+  const { Limits: limits, Reservations: reservations } = spec.Resources ?? {};
+  const { RestartPolicy: restart, Placement: placement } = spec;
+  return {
+    container: wireContainerSpec(spec.ContainerSpec, limits?.Pids),
+    runtime: 'container',
+    resources: spec.Resources && {
+      limits: limits && {
+        nano_cpus: wireInteger(limits.NanoCPUs),
+        memory_bytes: wireInteger(limits.MemoryBytes),
+      },
+      reservations: reservations && {
+        nano_cpus: wireInteger(reservations.NanoCPUs),
+        memory_bytes: wireInteger(reservations.MemoryBytes),
+        generic: (reservations.GenericResources ?? []).map(wireGenericResource),
+      },
+      swap_bytes: wireInt64Value(spec.Resources.SwapBytes),
+      memory_swappiness: wireInt64Value(spec.Resources.MemorySwappiness),
+    },
+    restart: restart && {
+      condition: (restart.Condition ?? 'any').replace('-', '_').toUpperCase() as
+        | 'NONE'
+        | 'ON_FAILURE'
+        | 'ANY',
+      delay: wireDuration(restart.Delay),
+      max_attempts: wireInteger(restart.MaxAttempts),
+      window: wireDuration(restart.Window),
+    },
+    placement: placement && {
+      constraints: [...(placement.Constraints ?? [])],
+      max_replicas: wireInteger(placement.MaxReplicas),
+      platforms: (placement.Platforms ?? []).map((platform) => ({
+        architecture: platform.Architecture,
+        os: platform.OS,
+      })),
+    },
+    log_driver: wireDriver(spec.LogDriver),
+    networks: (spec.Networks ?? []).map((network) => ({
+      target: network.Target,
+      aliases: [...(network.Aliases ?? [])],
+      driver_attachment_opts: { ...network.DriverOpts },
+    })),
+    force_update: wireInteger(spec.ForceUpdate),
+  };
+}
+
+/** The ports of the task's own revision. Ports that the allocator assigned are stored with the service. */
+function wireEndpoint({ task, revision, service }: TaskParts): WireEndpoint {
+  const spec = revision.Spec.EndpointSpec ?? {};
+  const current = service?.Private.RevisionID === task.RevisionID ? service : undefined;
+  return {
+    spec: {
+      mode: spec.Mode === 'dnsrr' ? 'DNSRR' : 'VIP',
+      ports: (spec.Ports ?? []).map(wirePort),
+    },
+    ports: (current?.Endpoint.Ports ?? spec.Ports ?? []).map(wirePort),
+    // A stock engine uses only the last address of each network, so only IPv4 addresses are sent.
+    virtual_ips: (service?.Endpoint.VirtualIPs ?? [])
+      .filter((address) => !address.Addr.includes(':'))
+      .map((address) => ({ network_id: address.NetworkID, addr: address.Addr })),
+  };
+}
+
+function wirePort(port: PortConfig): WirePort {
+  return {
+    name: port.Name,
+    protocol: (port.Protocol ?? 'tcp').toUpperCase() as 'TCP' | 'UDP' | 'SCTP',
+    target_port: port.TargetPort,
+    published_port: port.PublishedPort,
+    publish_mode: port.PublishMode === 'host' ? 'HOST' : 'INGRESS',
+  };
+}
+
+function dockerPort(port: WirePort): PortConfig {
+  return {
+    ...(port.name && { Name: port.name }),
+    Protocol: (port.protocol ?? 'TCP').toLowerCase() as NonNullable<PortConfig['Protocol']>,
+    TargetPort: port.target_port ?? 0,
+    ...(port.published_port && { PublishedPort: port.published_port }),
+    PublishMode: port.publish_mode === 'HOST' ? 'host' : 'ingress',
+  };
+}
+
+/** A stock engine reports a port twice, for IPv4 and IPv6. */
+function dockerPorts(ports: readonly WirePort[]): PortConfig[] {
+  const unique = new Map(ports.map(dockerPort).map((port) => [JSON.stringify(port), port]));
+  return [...unique.values()];
+}
+
+/** A task's status for its worker. */
+export function wireTaskStatus(status: TaskStatus): WireTaskStatus {
+  const container = status.ContainerStatus;
+  return {
+    timestamp: wireTimestamp(status.Timestamp),
+    state: wireTaskState(status.State),
+    message: status.Message,
+    err: status.Err,
+    ...(container && {
+      container: {
+        container_id: container.ContainerID,
+        pid: container.PID,
+        exit_code: container.ExitCode,
+      },
+      runtime_status: 'container' as const,
+    }),
+    port_status: status.PortStatus && { ports: (status.PortStatus.Ports ?? []).map(wirePort) },
+  };
+}
+
+/** Converts a worker's report. `now` (ms) is used when it has no time, as in a stock worker's first report. */
+export function dockerTaskStatus(status: WireTaskStatus, now: number): TaskStatus {
+  const { container, port_status: ports } = status;
+  return {
+    Timestamp: (status.timestamp && dockerTime(status.timestamp)) ?? new Date(now).toISOString(),
+    State: taskStateOfWire(status.state),
+    Message: status.message ?? '',
+    ...(status.err && { Err: status.err }),
+    ...(container && {
+      ContainerStatus: {
+        ContainerID: container.container_id ?? '',
+        PID: container.pid ?? 0,
+        ExitCode: container.exit_code ?? 0,
+      },
+    }),
+    ...(ports?.ports && { PortStatus: { Ports: dockerPorts(ports.ports) } }),
+  };
+}
