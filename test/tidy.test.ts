@@ -269,6 +269,14 @@ describe('tidy', () => {
     assert.deepEqual(wrong, []);
   });
 
+  it('the API streams and ends responses only through response-stream.ts', () => {
+    const ownWay = /\bresponse\.(write\(|(on|once)\('(close|drain)')/;
+    const wrong = sources
+      .filter((file) => file.path.startsWith('manager/api/') && ownWay.test(code(file)))
+      .map((file) => file.path);
+    assert.deepEqual(wrong, ['manager/api/http/response-stream.ts']);
+  });
+
   it('no file is dead: each is imported, a test, or a program', () => {
     const imported = new Set(files.flatMap((file) => file.imports));
     const programs =

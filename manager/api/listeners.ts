@@ -15,6 +15,7 @@ import type { ApiTls, TlsMaterial } from './access/api-tls.ts';
 import { registerPeer } from './access/connections.ts';
 import { refuseRequest } from './engine/engine-proxy.ts';
 import { refuseConnection } from './engine/hijack.ts';
+import { whenClosed } from './http/response-stream.ts';
 import type { Api } from './server.ts';
 
 const socketMode = 0o660;
@@ -210,7 +211,7 @@ function serveHttp(api: Api): HttpConnections {
         return;
       }
       if (request.method !== 'GET' && request.method !== 'HEAD') {
-        const answered = new Promise((resolve) => response.once('close', resolve));
+        const answered = new Promise<void>((resolve) => whenClosed(response, resolve));
         changes.add(answered);
         void answered.then(() => changes.delete(answered));
       }

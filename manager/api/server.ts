@@ -47,6 +47,7 @@ import { stackRoutes } from './extensions/stacks.ts';
 import { type TcpService, userRoutes } from './extensions/users.ts';
 import { whyRoutes } from './extensions/why.ts';
 import { scopeOf, setScope } from './http/request.ts';
+import { whenClosed } from './http/response-stream.ts';
 import { isEngineRequest, isHandledWhileLocked, isHijacked, readTarget } from './request-routing.ts';
 import { eventRoutes } from './routes/events.ts';
 import { logRoutes } from './routes/logs.ts';
@@ -111,7 +112,7 @@ export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
     response.setMaxListeners(response.getMaxListeners() + 2);
     const admitted = await access.admit(request, socket, isForEngine(url) ? 'engine' : 'cluster', response);
     setScope(request, admitted.scope);
-    response.once('close', () => {
+    whenClosed(response, () => {
       if (response.statusCode >= 300 || !isChange(method, path)) return;
       const unknown = { Result: 'failed', Reason: 'the client did not wait for the result' } as const;
       admitted.scope.record(response.headersSent ? { Result: 'done' } : unknown);

@@ -2,7 +2,7 @@
  * Access control of the API. In: a request on a connection that a listener registered. Out: the caller's scope for
  * the routes, or a refusal; both end up in the audit log. The rules are in route-rights.ts and in model/access.
  */
-import type { IncomingMessage } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import { unescape as decodeParameter } from 'node:querystring';
 import type { Duplex } from 'node:stream';
 import { isFromOtherSite } from '../../../proto/api/request-origin.ts';
@@ -12,6 +12,7 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { refusalOfExec } from '../../model/access/change-rights.ts';
 import type { ApiHost } from '../api-host.ts';
 import { unrestrictedCluster } from '../http/request.ts';
+import { whenClosed } from '../http/response-stream.ts';
 import { readTarget } from '../request-routing.ts';
 import type { AuditTrail } from './audit-trail.ts';
 import { authenticate } from './authentication.ts';
@@ -30,12 +31,6 @@ export interface Admission {
   readonly isForEngine: boolean;
 }
 
-/** A response, or a hijacked connection. */
-interface Exchange {
-  readonly destroyed: boolean;
-  once(event: 'close', listener: () => void): unknown;
-}
-
 export class Access {
   readonly #host: ApiHost;
   readonly #trail: AuditTrail;
@@ -50,7 +45,7 @@ export class Access {
     { method = '', url = '', headers }: RequestHead,
     socket: Duplex,
     destination: Destination,
-    exchange: Exchange,
+    exchange: ServerResponse | Duplex,
   ): Promise<Admission> {
     const peer = peerOf(socket);
     if (!peer) throw new ShoalError('unauthenticated', 'this connection came through no listener of the API');
@@ -95,12 +90,10 @@ export class Access {
     }
     // Streams end when the user's rights change. But admins who renew their own certificate need the response.
     const isOwnChange = () => resource === 'users' && scope.isRecorded;
-    if (!exchange.destroyed) {
-      const stop = store.onCommit(() => {
-        if (!sameValue(currentUser(), user) && !isOwnChange()) socket.destroy();
-      });
-      exchange.once('close', stop);
-    }
+    const stop = store.onCommit(() => {
+      if (!sameValue(currentUser(), user) && !isOwnChange()) socket.destroy();
+    });
+    whenClosed(exchange, stop);
     return { scope, isForEngine };
   }
 }

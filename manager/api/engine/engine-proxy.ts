@@ -11,6 +11,7 @@ import { errorResponse } from '../../../proto/api/http-errors.ts';
 import { type EngineClient, engineUnavailable } from '../../../proto/engine/engine-client.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Log } from '../../../proto/runtime/runtime.ts';
+import { whenClosed } from '../http/response-stream.ts';
 
 const connectionHeaders: ReadonlySet<string> = new Set([
   'connection',
@@ -48,7 +49,7 @@ export async function proxyRequest(
     headers: requestHeaders(request),
     createConnection: () => connection,
   });
-  response.once('close', () => forwarded.destroy());
+  whenClosed(response, () => forwarded.destroy());
   forwarded.once('response', (engineResponse) => sendResponse(engineResponse, request, response));
   forwarded.on('error', (error) => {
     // The engine may respond and close the connection before it has received the whole body.

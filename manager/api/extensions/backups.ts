@@ -6,11 +6,11 @@ import { type Request, Router, raw } from 'express';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ApiHost, RestoreRequest } from '../api-host.ts';
 import { managedCluster, query } from '../http/request.ts';
+import { streamResponse } from '../http/response-stream.ts';
 
 const keyHeader = 'x-shoal-backup-key';
 const maximumFileBytes = 2 ** 31 - 1;
 const defaultAwaitMs = 10 * 60_000;
-const binaryType = 'application/octet-stream';
 
 /** Must come before the middleware that limits and reads other requests' bodies. */
 export function backupRoutes(host: ApiHost): Router {
@@ -18,18 +18,10 @@ export function backupRoutes(host: ApiHost): Router {
   routes.post('/swarm/backup', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const chunks = await cluster.backup(keyOf(request));
-    response.setHeader('Content-Type', binaryType);
-    try {
-      for await (const chunk of chunks) {
-        if (!response.write(chunk)) await waitForDrain(response);
-        if (response.destroyed) return;
-      }
-      response.end();
-    } catch (error) {
-      // An incomplete file must not look complete: the connection is closed, which the client notices.
-      host.log.error({ error: String(error) }, 'a backup failed while it was sent');
-      response.destroy();
-    }
+    await streamResponse(response, async ({ begin, send }) => {
+      begin('application/octet-stream');
+      for await (const chunk of chunks) await send(chunk);
+    });
   });
   routes.post(
     '/swarm/restore',
@@ -78,16 +70,4 @@ function keyOf(request: Request): string | undefined {
   const header = request.headers[keyHeader];
   const key = typeof header === 'string' ? Buffer.from(header, 'base64').toString('utf8').trim() : '';
   return key === '' ? undefined : key;
-}
-
-function waitForDrain(response: NodeJS.WritableStream): Promise<void> {
-  return new Promise((resolve) => {
-    const done = (): void => {
-      response.off('drain', done);
-      response.off('close', done);
-      resolve();
-    };
-    response.on('drain', done);
-    response.on('close', done);
-  });
 }

@@ -5,7 +5,7 @@
 
 import type { IncomingMessage } from 'node:http';
 import { unescape as decodeParameter } from 'node:querystring';
-import type { Duplex } from 'node:stream';
+import { type Duplex, PassThrough } from 'node:stream';
 import { type Request, type RequestHandler, type Response, Router } from 'express';
 import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import type { ExecCommand } from '../../../proto/objects/exec-command.ts';
@@ -14,12 +14,13 @@ import type { Task } from '../../../proto/objects/objects.ts';
 import { requireGrants } from '../../../proto/options/privilege-grants.ts';
 import { waitForDrain } from '../../../proto/rpc/backpressure.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import type { ExecOutput, TaskExec } from '../../exec/task-exec.ts';
+import type { TaskExec } from '../../exec/task-exec.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { refuseConnection } from '../engine/hijack.ts';
 import { lookupTask } from '../http/lookup.ts';
 import { jsonBody, managedCluster, pathOf, query } from '../http/request.ts';
+import { outputType, streamResponse, whenClosed } from '../http/response-stream.ts';
 
 const maximumStartBytes = 64 * 1024;
 
@@ -200,14 +201,13 @@ function factsAnswer(commands: TaskExec, id: string) {
 }
 
 /** Sends the output only, for a client that did not ask to hijack the connection. */
-async function sendOutput(commands: TaskExec, id: string, response: Response): Promise<void> {
-  const { tty } = commands.inspect(id).command;
-  const output = outputTo(response, tty);
-  const handle = await commands.start(id, output, { detach: false });
-  response.once('close', () => handle.close());
-  response.status(200).type(streamType(tty)).flushHeaders();
-  output.open();
-  handle.endInput();
+function sendOutput(commands: TaskExec, id: string, response: Response): Promise<void> {
+  return streamResponse(response, async ({ onEnd, begin, send }) => {
+    const { handle, output, contentType } = await startAttached(commands, id, onEnd);
+    begin(contentType);
+    handle.endInput();
+    for await (const bytes of output) await send(bytes);
+  });
 }
 
 /**
@@ -223,14 +223,12 @@ export async function hijackExec(
   connection.pause();
   try {
     const input = await readBody(request, connection, rest);
-    const { tty } = commands.inspect(id).command;
-    const output = outputTo(connection, tty);
-    const handle = await commands.start(id, output, { detach: false });
-    connection.once('close', () => handle.close());
+    const onEnd = (release: () => void) => whenClosed(connection, release);
+    const { handle, output, contentType } = await startAttached(commands, id, onEnd);
     connection.write(
-      `HTTP/1.1 101 UPGRADED\r\nContent-Type: ${streamType(tty)}\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n`,
+      `HTTP/1.1 101 UPGRADED\r\nContent-Type: ${contentType}\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n`,
     );
-    output.open();
+    output.pipe(connection);
     if (input.length > 0) await handle.input(input);
     for await (const chunk of connection.iterator({ destroyOnReturn: false })) await handle.input(chunk);
     handle.endInput();
@@ -257,29 +255,20 @@ async function readBody(request: IncomingMessage, connection: Duplex, rest: Buff
   return read.subarray(bytes);
 }
 
-function streamType(tty: boolean): string {
-  return `application/vnd.docker.${tty ? 'raw' : 'multiplexed'}-stream`;
-}
-
-/** Writes output to `to`, but only after `open` was called: the response's head has to be sent first. */
-function outputTo(to: Duplex | Response, tty: boolean): ExecOutput & { open(): void } {
-  let open: () => void = () => {};
-  const opened = new Promise<void>((resolve) => {
-    open = resolve;
-  });
+/** Starts a command. Its output waits in `output` until the caller has sent the response's headers. */
+async function startAttached(commands: TaskExec, id: string, onEnd: (release: () => void) => void) {
+  const { tty } = commands.inspect(id).command;
+  const output = new PassThrough();
   const write = async (bytes: Uint8Array): Promise<void> => {
-    await opened;
-    if (to.destroyed || to.writableEnded || to.write(bytes)) return;
-    await waitForDrain(to);
+    if (output.writable && !output.write(bytes)) await waitForDrain(output);
   };
-  return {
-    open,
-    write,
-    end: (error) => {
-      // An error is a frame of its own, which Docker's clients understand. Raw (TTY) output has no frames.
-      const last =
-        error && !tty ? write(frame(streamNumbers.system, Buffer.from(error.message))) : Promise.resolve();
-      void last.then(() => opened).then(() => to.end());
-    },
-  };
+  // Docker's clients understand an error in a frame of its own. The output of a terminal has no frames.
+  const end = (error?: Error) =>
+    output.end(error && !tty ? frame(streamNumbers.system, Buffer.from(error.message)) : undefined);
+  const handle = await commands.start(id, { write, end }, { detach: false });
+  onEnd(() => {
+    handle.close();
+    output.destroy();
+  });
+  return { handle, output, contentType: outputType(tty) };
 }

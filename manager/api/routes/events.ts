@@ -2,10 +2,10 @@
  * GET /events: past and future events of the cluster, in the format of Docker's swarm events, and of this node's
  * engine. Past events of the cluster come from the store, which keeps the most recent ones (see EventLog).
  */
-import { type Request, type Response, Router } from 'express';
+import { type Request, Router } from 'express';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
-import type { ClusterEvent } from '../../model/store-event.ts';
+import type { ClusterEvent, Commit } from '../../model/store-event.ts';
 import { kinds, tables } from '../../model/tables.ts';
 import type { ApiHost, ApiStore } from '../api-host.ts';
 import {
@@ -22,8 +22,8 @@ import {
   readFilters,
   valuesOf,
 } from '../http/filters.ts';
-import { writeText } from '../http/json-stream.ts';
 import { managedCluster, query, requestedVersion } from '../http/request.ts';
+import { type ResponseStream, streamResponse, whenAborted } from '../http/response-stream.ts';
 import { readTime } from './logs.ts';
 
 /** The events that a client requested. Times are in ms since the epoch. */
@@ -57,34 +57,10 @@ const nameFilters = [
 
 export function eventRoutes(host: ApiHost, engine: EngineClient): Router {
   const routes = Router();
-  routes.get('/events', async (request, response) => {
-    const asked = readEventQuery(request);
-    const now = host.clock.now();
-    const abort = new AbortController();
-    response.on('close', () => abort.abort());
-    const { untilMs } = asked;
-    const timer =
-      untilMs === undefined || untilMs <= now
-        ? undefined
-        : host.clock.after(untilMs - now, () => abort.abort());
-    try {
-      await tellEvents({ host, engine, request, response, asked, now, signal: abort.signal });
-    } finally {
-      timer?.cancel();
-      abort.abort();
-    }
-  });
+  routes.get('/events', (request, response) =>
+    streamResponse(response, (stream) => sendEvents(host, engine, request, stream)),
+  );
   return routes;
-}
-
-interface Telling {
-  readonly host: ApiHost;
-  readonly engine: EngineClient;
-  readonly request: Request;
-  readonly response: Response;
-  readonly asked: EventQuery;
-  readonly now: number;
-  readonly signal: AbortSignal;
 }
 
 /**
@@ -92,53 +68,57 @@ interface Telling {
  * that is no manager there are only the engine's events, and without an engine only the cluster's. When the engine's
  * stream ends, the response ends: a client must not assume that nothing happens there.
  */
-async function tellEvents(telling: Telling): Promise<void> {
-  const { host, engine, request, response, asked, now, signal } = telling;
-  const isManager = host.membership().kind === 'manager';
-  const filters = query(request, 'filters');
-  const local = (times: Omit<EngineEventQuery, 'filters'>) =>
-    engineEvents(engine, requestedVersion(request), { filters, ...times }, signal);
-  if (!isManager) {
-    const [since, until] = [query(request, 'since'), query(request, 'until')];
-    const lines = await local({ ...(since ? { since } : {}), ...(until ? { until } : {}) });
-    begin(response);
-    await tellLines(response, lines);
-    response.end();
-    return;
-  }
-  const { store } = await managedCluster(host, request);
+async function sendEvents(
+  host: ApiHost,
+  engine: EngineClient,
+  request: Request,
+  stream: ResponseStream,
+): Promise<void> {
+  const asked = readEventQuery(request);
+  const now = host.clock.now();
   const { sinceMs, untilMs } = asked;
   const isPast = untilMs !== undefined && untilMs <= now;
-  // In one turn, so that nothing falls between what was and what comes.
+  // Stops the sources of events. Those that have arrived by then are still sent.
+  const sources = new AbortController();
+  stream.onEnd(() => sources.abort());
+  if (untilMs !== undefined && !isPast) {
+    const timer = host.clock.after(untilMs - now, () => sources.abort());
+    stream.onEnd(() => timer.cancel());
+  }
+  const filters = query(request, 'filters');
+  const local = (times: Omit<EngineEventQuery, 'filters'>) =>
+    engineEvents(engine, requestedVersion(request), { filters, ...times }, sources.signal);
+  const sendAll = async (lines: Iterable<string> | AsyncIterable<string>): Promise<void> => {
+    for await (const text of lines) await stream.send(text);
+  };
+  if (host.membership().kind !== 'manager') {
+    const [since, until] = [query(request, 'since'), query(request, 'until')];
+    const lines = await local({ ...(since ? { since } : {}), ...(until ? { until } : {}) });
+    stream.begin('application/json');
+    return sendAll(lines);
+  }
+  const { store } = await managedCluster(host, request);
+  // Both are read in one turn of the event loop, so that no event falls between them.
   const past = pastClusterEvents(store, asked);
-  const coming = clusterEventStream(store, { filters: asked.filters }, now, signal);
-  const first = isPast ? undefined : coming.next();
-  let told: AsyncIterable<string> | undefined;
-  let before: AsyncIterable<string> | undefined;
+  const commits = store.watch();
+  const future = futureClusterEvents(store, commits, store.index, asked.filters);
+  whenAborted(sources.signal, () => commits.close());
+  let enginePast: AsyncIterable<string> | undefined;
+  let engineFuture: AsyncIterable<string> | undefined;
   if (wantsEngineEvents(asked.filters)) {
-    const matchesExactly = sinceMs !== undefined || untilMs !== undefined;
+    const hasTimes = sinceMs !== undefined || untilMs !== undefined;
     try {
       const since = engineTime(sinceMs ?? 0);
-      if (matchesExactly)
-        before = await local({ since, until: engineTime(isPast ? untilMs + 1 : now, true) });
-      if (!isPast) told = await local(matchesExactly ? { since: engineTime(now) } : {});
+      if (hasTimes) enginePast = await local({ since, until: engineTime(isPast ? untilMs + 1 : now, true) });
+      if (!isPast) engineFuture = await local(hasTimes ? { since: engineTime(now) } : {});
     } catch (error) {
       const withoutEngine = ['unavailable', 'not-supported', 'permission-denied'];
       if (!isShoalError(error) || !withoutEngine.includes(error.code)) throw error;
     }
   }
-  begin(response);
-  for (const line of await inOrder(past, before)) await writeText(response, line);
-  if (first) {
-    const cluster = tellCluster(response, first, coming);
-    await (told ? Promise.race([cluster, tellLines(response, told)]) : cluster);
-  }
-  response.end();
-}
-
-function begin(response: Response): void {
-  response.type('application/json');
-  response.flushHeaders();
+  stream.begin('application/json');
+  await sendAll(await inOrder(past, enginePast));
+  if (!isPast) await Promise.race((engineFuture ? [future, engineFuture] : [future]).map(sendAll));
 }
 
 /** Past events as lines, sorted by time. */
@@ -155,20 +135,6 @@ async function inOrder(
     }
   }
   return all.sort((a, b) => a.timeNano - b.timeNano).map(({ line }) => line);
-}
-
-async function tellCluster(
-  response: Response,
-  first: Promise<IteratorResult<EventMessage, void>>,
-  coming: AsyncGenerator<EventMessage, void, undefined>,
-): Promise<void> {
-  for (let next = await first; !next.done; next = await coming.next()) {
-    await writeText(response, lineOf(next.value));
-  }
-}
-
-async function tellLines(response: Response, lines: AsyncIterable<string>): Promise<void> {
-  for await (const text of lines) await writeText(response, text);
 }
 
 function lineOf(message: EventMessage): string {
@@ -197,36 +163,23 @@ function readEventQuery(request: Request): EventQuery {
 }
 
 /**
- * The cluster's events that match `query`, in order: past ones as far as the store keeps them, then future ones until
- * `signal` aborts. Ends by itself when `query` covers the past only. When this manager fell behind and was updated by
- * a snapshot, the missed events come from the snapshot, as far as it has them.
+ * The matching events after `index` as lines, until `commits` is closed. When this manager fell behind and was updated
+ * by a snapshot, the missed events come from the snapshot, as far as it has them.
  */
-async function* clusterEventStream(
+async function* futureClusterEvents(
   store: ApiStore,
-  asked: EventQuery,
-  now: number,
-  signal: AbortSignal,
-): AsyncGenerator<EventMessage, void, undefined> {
-  // In one turn, so that nothing falls between what was and what comes.
-  const queue = store.watch();
-  const past = pastClusterEvents(store, asked);
-  let last = store.index;
-  const close = (): void => queue.close();
-  signal.addEventListener('abort', close);
-  try {
-    yield* past;
-    if (signal.aborted || (asked.untilMs !== undefined && asked.untilMs <= now)) return;
-    for await (const commit of queue) {
-      const events =
-        commit.kind === 'changed'
-          ? commit.swarmEvents
-          : store.recentEvents().filter(({ index }) => index > last && index <= commit.index);
-      last = commit.index;
-      for (const event of events) if (isWanted(asked.filters, event)) yield messageOf(event);
-    }
-  } finally {
-    signal.removeEventListener('abort', close);
-    queue.close();
+  commits: AsyncIterable<Commit>,
+  index: number,
+  filters: Filters,
+): AsyncGenerator<string> {
+  let last = index;
+  for await (const commit of commits) {
+    const events =
+      commit.kind === 'changed'
+        ? commit.swarmEvents
+        : store.recentEvents().filter((event) => event.index > last && event.index <= commit.index);
+    last = commit.index;
+    for (const event of events) if (isWanted(filters, event)) yield lineOf(messageOf(event));
   }
 }
 

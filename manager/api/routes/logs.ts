@@ -2,12 +2,13 @@
 
 import { type Request, type Response, Router } from 'express';
 import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
-import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { LogEntry } from '../../logs/log-cursor.ts';
 import type { LogQuery } from '../../logs/reader.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
 import { apiVersion, looseFlag, managedCluster, pathOf, query } from '../http/request.ts';
+import { outputType, streamResponse } from '../http/response-stream.ts';
 
 /** From this version on the content type says whether stdout and stderr are separate frames. */
 const typedStreamMinor = 42;
@@ -38,24 +39,19 @@ async function sendLogs(
   isRaw: boolean,
 ): Promise<void> {
   const logQuery = readLogRequest(request, target);
-  const abort = new AbortController();
-  response.on('close', () => abort.abort());
-  const kind = isRaw || apiVersion(request) < typedStreamMinor ? 'raw' : 'multiplexed';
-  response.type(`application/vnd.docker.${kind}-stream`);
-  response.flushHeaders();
   const options = { timestamps: looseFlag(request, 'timestamps'), details: looseFlag(request, 'details') };
-  const send = (stream: keyof typeof streamNumbers, data: Uint8Array) =>
-    write(response, isRaw ? data : frame(streamNumbers[stream], data));
-  try {
-    for await (const line of cluster.logs(logQuery, abort.signal)) {
-      await send(line.stream, lineBytes(line, options));
+  const encode = (stream: keyof typeof streamNumbers, data: Buffer) =>
+    isRaw ? data : frame(streamNumbers[stream], data);
+  await streamResponse(response, async ({ signal, begin, send }) => {
+    begin(outputType(isRaw || apiVersion(request) < typedStreamMinor));
+    try {
+      for await (const line of cluster.logs(logQuery, signal)) {
+        await send(encode(line.stream, lineBytes(line, options)));
+      }
+    } catch (error) {
+      await send(encode('system', Buffer.from(`Error grabbing logs: ${messageOf(error)}\n`)));
     }
-  } catch (error) {
-    if (abort.signal.aborted) return;
-    const reason = error instanceof Error ? error.message : String(error);
-    await send('system', Buffer.from(`Error grabbing logs: ${reason}\n`));
-  }
-  response.end();
+  });
 }
 
 function readLogRequest(request: Request, target: Pick<LogQuery, 'serviceIds' | 'taskIds'>): LogQuery {
@@ -120,18 +116,4 @@ function lineBytes(
 /** Encoded as in a URL's query, which is how clients parse details. */
 function queryEscaped(text: string): string {
   return encodeURIComponent(text).replaceAll('%20', '+');
-}
-
-/** Writes with backpressure. */
-async function write(response: Response, data: Uint8Array): Promise<void> {
-  if (response.destroyed || response.write(data)) return;
-  await new Promise<void>((resolve) => {
-    const done = (): void => {
-      response.off('drain', done);
-      response.off('close', done);
-      resolve();
-    };
-    response.once('drain', done);
-    response.once('close', done);
-  });
 }

@@ -17,10 +17,10 @@ import {
   readFilters,
   wordsOf,
 } from '../http/filters.ts';
-import { streamList } from '../http/json-stream.ts';
 import { lookupNode } from '../http/lookup.ts';
 import { nodeResponse } from '../http/object-responses.ts';
 import { commit, looseFlag, managedCluster, pathOf, specBody, versionOf } from '../http/request.ts';
+import { streamList } from '../http/response-stream.ts';
 import { readNodeSpec } from '../validation/cluster-schema.ts';
 
 const roles: readonly NodeRole[] = ['worker', 'manager'];

@@ -26,7 +26,6 @@ import {
   splitLabel,
   valuesOf,
 } from '../http/filters.ts';
-import { streamList } from '../http/json-stream.ts';
 import { lookup } from '../http/lookup.ts';
 import { downNodes, serviceJson, serviceResponse, statusOf, withDefaults } from '../http/object-responses.ts';
 import { planOf } from '../http/plans.ts';
@@ -45,6 +44,7 @@ import {
   strictFlag,
   versionOf,
 } from '../http/request.ts';
+import { streamList } from '../http/response-stream.ts';
 import { inheritedCredentials, registryAuthOf, withCredentials } from '../validation/registry-credentials.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
 import { serviceWarnings } from '../validation/service-warnings.ts';

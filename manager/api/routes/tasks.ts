@@ -17,10 +17,10 @@ import {
   valuesOf,
   wordsOf,
 } from '../http/filters.ts';
-import { streamList } from '../http/json-stream.ts';
 import { lookup, lookupNode } from '../http/lookup.ts';
 import { taskResponse } from '../http/object-responses.ts';
 import { managedCluster, pathOf } from '../http/request.ts';
+import { streamList } from '../http/response-stream.ts';
 
 export function taskRoutes(host: ApiHost): Router {
   const routes = Router();

@@ -3,12 +3,12 @@
  * task, network and secret, and with `follow` the rows that change. Not part of Docker's API, which has no events of
  * tasks.
  */
-import { type Response, Router } from 'express';
+import { type Request, Router } from 'express';
 import { type Clock, delay } from '../../../../proto/runtime/runtime.ts';
 import type { WatchQueue } from '../../../store/watch-queue.ts';
 import type { ApiHost } from '../../api-host.ts';
-import { writeText } from '../../http/json-stream.ts';
 import { looseFlag, managedCluster } from '../../http/request.ts';
+import { type ResponseStream, streamResponse } from '../../http/response-stream.ts';
 import { ChangedRows } from './changed-rows.ts';
 
 /** Changes within this time share a message. */
@@ -20,10 +20,11 @@ export function overviewRoutes(host: ApiHost): Router {
   routes.get('/swarm/overview', async (request, response) => {
     const { store } = await managedCluster(host, request);
     const rows = new ChangedRows(store);
-    response.setHeader('Content-Type', 'application/x-ndjson');
-    if (looseFlag(request, 'follow')) await follow(host, response, rows, store.watch());
-    else await send(host.clock, response, rows);
-    response.end();
+    await streamResponse(response, async (stream) => {
+      stream.begin('application/x-ndjson');
+      if (looseFlag(request, 'follow')) await follow(host, request, stream, rows, store.watch());
+      else await send(host.clock, stream, rows);
+    });
   });
   return routes;
 }
@@ -31,7 +32,8 @@ export function overviewRoutes(host: ApiHost): Router {
 /** Ends when changes may have been missed: the client then starts again. */
 async function follow(
   host: ApiHost,
-  response: Response,
+  request: Request,
+  stream: ResponseStream,
   rows: ChangedRows,
   commits: WatchQueue,
 ): Promise<void> {
@@ -40,25 +42,22 @@ async function follow(
   const end = (): void => {
     isCurrent = false;
   };
+  stream.onEnd(() => commits.close());
   noteCommits(commits, rows).then(end, end);
-  try {
-    await send(clock, response, rows);
-    let heartbeatAtMs = clock.monotonicMs() + heartbeatMs;
-    while (isCurrent && !response.destroyed) {
-      const isHeartbeat = clock.monotonicMs() >= heartbeatAtMs;
-      if (isHeartbeat) {
-        heartbeatAtMs = clock.monotonicMs() + heartbeatMs;
-        // To a manager that is cut off, the cluster would only look quiet.
-        managedCluster(host, response.req).catch(end);
-        rows.checkReasons(clock.now());
-      }
-      const startMs = clock.monotonicMs();
-      if (isHeartbeat || !rows.isEmpty) await send(clock, response, rows);
-      // Messages that are costly to make are sent less often.
-      await delay(clock, Math.min(heartbeatMs, coalesceMs + clock.monotonicMs() - startMs));
+  await send(clock, stream, rows);
+  let heartbeatAtMs = clock.monotonicMs() + heartbeatMs;
+  while (isCurrent) {
+    const isHeartbeat = clock.monotonicMs() >= heartbeatAtMs;
+    if (isHeartbeat) {
+      heartbeatAtMs = clock.monotonicMs() + heartbeatMs;
+      // To a manager that is cut off, the cluster would only look quiet.
+      managedCluster(host, request).catch(end);
+      rows.checkReasons(clock.now());
     }
-  } finally {
-    commits.close();
+    const startMs = clock.monotonicMs();
+    if (isHeartbeat || !rows.isEmpty) await send(clock, stream, rows);
+    // Messages that are costly to make are sent less often.
+    await delay(clock, Math.min(heartbeatMs, coalesceMs + clock.monotonicMs() - startMs));
   }
 }
 
@@ -69,10 +68,9 @@ async function noteCommits(commits: WatchQueue, rows: ChangedRows): Promise<void
   }
 }
 
-async function send(clock: Clock, response: Response, rows: ChangedRows): Promise<void> {
+async function send(clock: Clock, stream: ResponseStream, rows: ChangedRows): Promise<void> {
   for (const message of rows.take(clock.now())) {
-    if (response.destroyed) return;
-    await writeText(response, `${JSON.stringify(message)}\n`);
+    await stream.send(`${JSON.stringify(message)}\n`);
     if (message.More) await delay(clock, 0);
   }
 }

@@ -1,0 +1,54 @@
+/** Clients that leave a stream early cost the managers nothing afterwards. */
+import assert from 'node:assert/strict';
+import { ApiClient } from '../../../cli/client/api-client.ts';
+import type { Task } from '../../../proto/objects/objects.ts';
+import { dropStream, moments, openFiles, streamRequests } from '../../bench/soak/dropped-streams.ts';
+import { TestDaemon, waitFor } from './daemon.ts';
+
+describe('cli: streams whose clients leave', function () {
+  this.timeout(120_000);
+  const daemons: TestDaemon[] = [];
+  let task: string;
+  const apiOf = ({ socket }: TestDaemon) => new ApiClient({ kind: 'unix', path: socket });
+  const counts = () => daemons.map(({ pid }) => openFiles(pid));
+
+  before(async () => {
+    for (const name of ['leader', 'follower']) daemons.push(await TestDaemon.start(name));
+    const [leader, follower] = daemons as [TestDaemon, TestDaemon];
+    await leader.out('swarm', 'init');
+    const token = await leader.out('swarm', 'join-token', '-q', 'manager');
+    await follower.out('swarm', 'join', '--token', token, leader.address);
+    await follower.out(
+      'service',
+      'create',
+      '--name',
+      'web',
+      '--constraint',
+      'node.hostname==leader',
+      'nginx',
+    );
+    task = (await apiOf(follower).get<Task[]>('/tasks'))[0]!.ID;
+  });
+  after(() => Promise.all(daemons.map((daemon) => daemon.destroy())));
+
+  for (const [kind, requestFor] of Object.entries(streamRequests)) {
+    // Deriving the key of a backup takes a tenth of a second.
+    const clients = kind === 'backup' ? 4 : 40;
+    it(`${kind}: no file stays open when ${clients} clients leave before or after the headers`, async () => {
+      const before = counts();
+      for (const daemon of daemons) {
+        const target = { api: apiOf(daemon), service: 'web', task };
+        // The clients that wait for their headers come last, so the others have been handled by then.
+        for (const moment of moments) {
+          for (let client = 0; client < clients; client += 1)
+            await dropStream(daemon.socket, await requestFor(target), moment);
+        }
+      }
+      // The first request of a kind may open a connection that later requests share.
+      const isBack = () => counts().every((count, at) => count <= before[at]! + 2);
+      await waitFor('the files to be closed', 15_000, async () => isBack()).catch(() => {});
+      assert.ok(isBack(), `open files of leader and follower: ${before} before, ${counts()} after`);
+      for (const daemon of daemons) assert.doesNotMatch(daemon.log, /a request failed|MaxListeners/);
+    });
+  }
+});
