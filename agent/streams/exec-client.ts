@@ -38,6 +38,8 @@ export function openGrpcExecStream(identity: () => NodeIdentity): OpenExecStream
     };
     call.on('error', onEnded);
     call.on('close', onEnded);
+    // Every call ends with a status, whichever side ends it, and only after the written reports were sent.
+    call.once('status', () => channel.close());
     return {
       async send(report) {
         if (hasEnded || call.write(report)) return;
@@ -46,12 +48,7 @@ export function openGrpcExecStream(identity: () => NodeIdentity): OpenExecStream
       async *[Symbol.asyncIterator]() {
         for await (const order of call) yield order as ExecOrder;
       },
-      close() {
-        // Closes the channel only after the written reports were sent.
-        call.end();
-        call.once('status', () => channel.close());
-        if (hasEnded) channel.close();
-      },
+      close: () => void call.end(),
     };
   };
 }

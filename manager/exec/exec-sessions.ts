@@ -220,6 +220,9 @@ export class ExecSessions implements TaskExec {
     }
     entry.output?.end(error);
     entry.agent?.end();
+    // The session can be inspected for some time, but must not keep the buffers of its two connections.
+    entry.output = undefined;
+    entry.agent = undefined;
     this.#scheduleRemoval(entry);
   }
 
