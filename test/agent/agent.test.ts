@@ -129,9 +129,9 @@ describe('agent: a task from its assignment to its end', () => {
       { genericResources: [named('gpu', 'u1'), named('gpu', 'u2')] },
     );
     assert.deepEqual(node.managers.descriptions[0]?.resources?.generic, [
-      { named_resource_spec: { kind: 'gpu', value: 'u1' } },
-      { named_resource_spec: { kind: 'gpu', value: 'u2' } },
-      { discrete_resource_spec: { kind: 'ssd', value: '1' } },
+      { named_resource_spec: { kind: 'gpu', value: 'u1' }, resource: 'named_resource_spec' },
+      { named_resource_spec: { kind: 'gpu', value: 'u2' }, resource: 'named_resource_spec' },
+      { discrete_resource_spec: { kind: 'ssd', value: '1' }, resource: 'discrete_resource_spec' },
     ]);
   });
 
