@@ -234,7 +234,7 @@ describe('tidy', () => {
       .filter((file) => isPure(file.path))
       .flatMap((file) => [
         ...file.packages
-          .filter((name) => name.startsWith('node:'))
+          .filter((name) => name.startsWith('node:') && name !== 'node:path')
           .map((name) => `${file.path} imports ${name}`),
         ...(/\b(await|async)\b/.test(code(file)) ? [`${file.path} waits`] : []),
       ]);

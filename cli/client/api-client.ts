@@ -16,9 +16,10 @@ import type { Duplex } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
 import { errorCodeHeader, errorOfResponse } from '../../proto/api/http-errors.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
-import type { Clock } from '../../proto/runtime/runtime.ts';
+import { type Clock, delay } from '../../proto/runtime/runtime.ts';
+import { realClock } from '../runtime.ts';
 import { watchForSilence } from './silent-daemon.ts';
-import { connectBySsh, parseSshHost, type SshHost } from './ssh-connection.ts';
+import { parseSshHost, SshAgent, type SshHost } from './ssh-connection.ts';
 
 export const defaultHost = 'unix:///run/shoal/shoal.sock';
 /** The version of the API that the client speaks. */
@@ -47,10 +48,8 @@ export function parseHost(text: string, certPath: string | undefined): Host | un
   return parseSshHost(text);
 }
 
-export interface Answer<T> {
-  readonly body: T;
-  readonly headers: IncomingMessage['headers'];
-}
+type Query = Record<string, string | undefined>;
+type Headers = Record<string, string>;
 
 /** How the client tells its user that it waits for a daemon that does not answer. */
 export interface WaitNotice {
@@ -66,94 +65,71 @@ export class ApiClient {
   /** Undefined once the notice has been printed. */
   #notice: WaitNotice | undefined;
 
+  /** Other connections are kept by Node's global agents. */
+  readonly #ssh: SshAgent | undefined;
+
+  /** The last request that uses or waits for the ssh connection. */
+  #lastTurn: Promise<unknown> | undefined;
+
   /** `prefix` is the API's version in every path; other daemons than ours may need another one. */
   constructor(host: Host, prefix = apiPrefix, notice?: WaitNotice) {
     this.#host = host;
     this.#prefix = prefix;
     this.#notice = notice;
+    this.#ssh = host.kind === 'ssh' ? new SshAgent(host) : undefined;
   }
 
-  async get<T>(path: string, query: Record<string, string | undefined> = {}): Promise<T> {
-    return (await this.#call<T>('GET', path, query)).body;
+  get<T>(path: string, query: Query = {}): Promise<T> {
+    return this.#call('GET', path, query);
   }
 
-  async post<T>(
-    path: string,
-    body?: unknown,
-    query: Record<string, string | undefined> = {},
-    headers: Record<string, string> = {},
-  ): Promise<T> {
-    return (await this.#call<T>('POST', path, query, body, headers)).body;
+  /** A body of bytes is sent as it is. */
+  post<T>(path: string, body?: unknown, query: Query = {}, headers: Headers = {}): Promise<T> {
+    return this.#call('POST', path, query, body, headers);
   }
 
-  /** Sends bytes as they are. */
-  async postBytes<T>(
-    path: string,
-    bytes: Uint8Array,
-    query: Record<string, string>,
-    headers: Record<string, string>,
-  ): Promise<T> {
-    const response = await this.open('POST', path, query, bytes, headers);
-    return JSON.parse(await readText(response)) as T;
+  put<T>(path: string, body: unknown, query: Query = {}): Promise<T> {
+    return this.#call('PUT', path, query, body);
   }
 
-  async put<T>(path: string, body: unknown, query: Record<string, string | undefined> = {}): Promise<T> {
-    return (await this.#call<T>('PUT', path, query, body)).body;
-  }
-
-  async delete<T>(path: string, query: Record<string, string | undefined> = {}): Promise<T> {
-    return (await this.#call<T>('DELETE', path, query)).body;
+  delete<T>(path: string, query: Query = {}): Promise<T> {
+    return this.#call('DELETE', path, query);
   }
 
   async #call<T>(
     method: string,
     path: string,
-    query: Record<string, string | undefined>,
+    query: Query,
     body?: unknown,
-    headers: Record<string, string> = {},
-  ): Promise<Answer<T>> {
-    const response = await this.open(method, path, query, body, headers);
-    const text = await readText(response);
-    return { body: (text === '' ? undefined : JSON.parse(text)) as T, headers: response.headers };
+    headers: Headers = {},
+  ): Promise<T> {
+    const [response, text] = await this.#inTurn(async () => {
+      const answer = await this.#send(method, this.#urlOf(path, query), body, headers);
+      return [answer, await readText(answer)] as const;
+    });
+    if (!isSuccess(response)) throw errorOf(response, text);
+    return (text === '' ? undefined : JSON.parse(text)) as T;
   }
 
-  /** Sends a request. Resolves with the response once its headers report success. */
+  /** Sends a request whose response is a stream. Resolves with the response once its headers report success. */
   async open(
     method: string,
     path: string,
-    query: Record<string, string | undefined> = {},
+    query: Query = {},
     body?: unknown,
-    headers: Record<string, string> = {},
+    headers: Headers = {},
   ): Promise<IncomingMessage> {
-    const given = Object.entries(query).filter((pair): pair is [string, string] => pair[1] !== undefined);
-    const search = given.length > 0 ? `?${new URLSearchParams(given)}` : '';
-    const payload = payloadOf(body);
-    const response = await this.#send(method, `${this.#prefix}${path}${search}`, payload, headers);
-    const status = response.statusCode ?? 0;
-    if (status >= 200 && status < 300) return response;
-    throw await errorOf(response);
+    const response = await this.#inTurn(() => this.#send(method, this.#urlOf(path, query), body, headers));
+    if (!isSuccess(response)) throw errorOf(response, await readText(response));
+    return response;
   }
 
   /** Posts JSON and hijacks the connection, which then carries plain bytes both ways. */
-  upgrade(path: string, body: unknown): Promise<Duplex> {
-    const payload = payloadOf(body);
-    const headers = { 'Content-Type': payload!.type, 'Content-Length': payload!.bytes.length };
-    const options: RequestOptions = {
-      method: 'POST',
-      path: `${this.#prefix}${path}`,
-      headers: { ...headers, Connection: 'Upgrade', Upgrade: 'tcp' },
-    };
-    return new Promise((resolve, reject) => {
-      const request = this.#request(options, (response) => {
-        void errorOf(response).then(reject, reject);
-      });
-      request.on('upgrade', (_response, socket, head) => {
-        socket.unshift(head);
-        resolve(socket);
-      });
-      request.on('error', (error) => reject(this.#unreachable(error)));
-      request.end(payload!.bytes);
-    });
+  async upgrade(path: string, body: unknown): Promise<Duplex> {
+    const headers = { Connection: 'Upgrade', Upgrade: 'tcp' };
+    const response = await this.#inTurn(() => this.#send('POST', this.#urlOf(path, {}), body, headers));
+    if (response.statusCode !== 101) throw errorOf(response, await readText(response));
+    return response.socket;
   }
 
   /** Begins a request whose path, headers and response are passed on unchanged. */
@@ -165,26 +141,58 @@ export class ApiClient {
     return this.#request(options, onResponse).on('error', (error) => onError(this.#unreachable(error)));
   }
 
-  #send(
-    method: string,
-    path: string,
-    payload: Payload | undefined,
-    extra: Record<string, string>,
-  ): Promise<IncomingMessage> {
-    const options: RequestOptions = {
-      method,
-      path,
-      headers: {
-        ...(payload ? { 'Content-Type': payload.type, 'Content-Length': payload.bytes.length } : {}),
-        ...extra,
-      },
-    };
+  #urlOf(path: string, query: Query): string {
+    const given = Object.entries(query).filter((pair): pair is [string, string] => pair[1] !== undefined);
+    return `${this.#prefix}${path}${given.length > 0 ? `?${new URLSearchParams(given)}` : ''}`;
+  }
+
+  /**
+   * Over ssh, requests wait for each other, because a parallel one would need another login. For the same reason
+   * they all fail when the connection fails.
+   */
+  #inTurn<T>(exchange: () => Promise<T>): Promise<T> {
+    if (!this.#ssh) return exchange();
+    const turn = this.#lastTurn?.then(exchange) ?? exchange();
+    this.#lastTurn = turn;
+    turn.catch(() => {
+      if (this.#lastTurn === turn) this.#lastTurn = undefined;
+    });
+    return turn;
+  }
+
+  /**
+   * The daemon may have closed a kept connection. A read is then sent again. A write is never repeated, because it may
+   * have been carried out, so it is preceded by what reveals a closed connection.
+   */
+  async #send(method: string, path: string, body?: unknown, headers: Headers = {}): Promise<IncomingMessage> {
+    if (method !== 'GET') await this.#dropClosedConnection();
+    const payload = payloadOf(body);
+    const options = { method, path, headers: { ...payload?.headers, ...headers } };
     return new Promise((resolve, reject) => {
-      const request = this.#request(options, resolve);
-      request.on('error', (error) => reject(this.#unreachable(error)));
+      let isAnswered = false;
+      const request = this.#request(options, (response) => {
+        isAnswered = true;
+        resolve(response);
+      });
+      request.on('upgrade', (response, socket, head) => {
+        socket.unshift(head);
+        resolve(response);
+      });
+      request.on('error', (error) => {
+        if (method === 'GET' && request.reusedSocket && !isAnswered)
+          resolve(this.#send(method, path, body, headers));
+        else reject(this.#unreachable(error));
+      });
       request.end(payload?.bytes);
       this.#noticeSilence(request);
     });
+  }
+
+  async #dropClosedConnection(): Promise<void> {
+    // The relay of 0.2.0 notices that the daemon has closed the connection only when it writes to it.
+    if (this.#ssh?.hasIdleConnection) await readText(await this.#send('GET', '/_ping'));
+    // The kernel knows it of other connections, but this process may have been too busy to look.
+    else await delay(realClock, 1);
   }
 
   #noticeSilence(request: ClientRequest): void {
@@ -205,10 +213,7 @@ export class ApiClient {
   #request(options: RequestOptions, onResponse: (response: IncomingMessage) => void) {
     if (this.#host.kind === 'unix')
       return httpRequest({ ...options, socketPath: this.#host.path }, onResponse);
-    if (this.#host.kind === 'ssh') {
-      const connection = connectBySsh(this.#host);
-      return httpRequest({ ...options, createConnection: () => connection }, onResponse);
-    }
+    if (this.#host.kind === 'ssh') return httpRequest({ ...options, agent: this.#ssh }, onResponse);
     const { hostname, port, certPath } = this.#host;
     if (certPath === undefined) return httpRequest({ ...options, hostname, port }, onResponse);
     const pem = (name: string) => readCertificate(certPath, name);
@@ -247,16 +252,12 @@ function reasonOf({ code, message }: Error & { code?: string }, host: Host): str
   return message;
 }
 
-interface Payload {
-  readonly type: string;
-  readonly bytes: Uint8Array;
-}
-
 /** Bytes are sent unchanged, everything else as JSON. */
-function payloadOf(body: unknown): Payload | undefined {
+function payloadOf(body: unknown) {
   if (body === undefined) return undefined;
-  if (body instanceof Uint8Array) return { type: 'application/octet-stream', bytes: body };
-  return { type: 'application/json', bytes: Buffer.from(JSON.stringify(body)) };
+  const bytes = body instanceof Uint8Array ? body : Buffer.from(JSON.stringify(body));
+  const type = bytes === body ? 'application/octet-stream' : 'application/json';
+  return { bytes, headers: { 'Content-Type': type, 'Content-Length': bytes.length } };
 }
 
 function readCertificate(directory: string, name: string): Buffer {
@@ -271,10 +272,12 @@ function readCertificate(directory: string, name: string): Buffer {
   }
 }
 
-/** The error that a response reports. */
-async function errorOf(response: IncomingMessage): Promise<ShoalError> {
-  const { statusCode = 0, headers } = response;
-  const { code, message } = errorOfResponse(statusCode, headers[errorCodeHeader], await readText(response));
+function isSuccess({ statusCode = 0 }: IncomingMessage): boolean {
+  return statusCode >= 200 && statusCode < 300;
+}
+
+function errorOf({ statusCode = 0, headers }: IncomingMessage, body: string): ShoalError {
+  const { code, message } = errorOfResponse(statusCode, headers[errorCodeHeader], body);
   return new ShoalError(code, withShoalCommands(message));
 }
 

@@ -30,5 +30,5 @@ export function watchForSilence(
     timer.cancel();
     ping?.destroy();
   }
-  request.prependOnceListener('response', stop).once('error', stop);
+  request.prependOnceListener('response', stop).once('upgrade', stop).once('error', stop);
 }

@@ -1,6 +1,7 @@
 /** A connection to the daemon of another machine, through `ssh` and the `shoal` there. */
 import { spawn } from 'node:child_process';
-import { connect } from 'node:net';
+import { Agent } from 'node:http';
+import { connect, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
 import { ShoalError } from '../../proto/runtime/errors.ts';
@@ -22,12 +23,39 @@ export function parseSshHost(text: string): SshHost | undefined {
   return match ? { kind: 'ssh', destination: match[1]!.replace(/[[\]]/g, ''), port: match[2] } : undefined;
 }
 
+/** As in the docker CLI. It does not limit the time at a password prompt. */
+const connectTimeoutSeconds = 30;
+
+/** Keeps connections for later requests, because each new one is a login, perhaps with a password or a key's touch. */
+export class SshAgent extends Agent {
+  readonly #host: SshHost;
+
+  constructor(host: SshHost) {
+    super({ keepAlive: true });
+    this.#host = host;
+  }
+
+  get hasIdleConnection(): boolean {
+    return Object.keys(this.freeSockets).length > 0;
+  }
+
+  override keepSocketAlive(connection: Socket): boolean {
+    connection.unref();
+    return true;
+  }
+
+  override createConnection(): Duplex {
+    return connectBySsh(this.#host);
+  }
+}
+
 /** Starts ssh. When that fails, the stream's error is what ssh wrote. */
-export function connectBySsh({ destination, port }: SshHost): Duplex {
-  const words = [...(port ? ['-p', port] : []), '-T', '--', destination, 'shoal', relayCommand];
-  const child = spawn('ssh', words, { stdio: ['pipe', 'pipe', 'pipe'] });
+function connectBySsh({ destination, port }: SshHost): Duplex {
+  const options = ['-o', `ConnectTimeout=${connectTimeoutSeconds}`, ...(port ? ['-p', port] : []), '-T'];
+  const child = spawn('ssh', [...options, '--', destination, 'shoal', relayCommand]);
   const errors = readText(child.stderr);
   const stream = new Duplex({
+    allowHalfOpen: false,
     read: () => void child.stdout.resume(),
     // A failure to write is that of ssh, which says more when it ends.
     write: (chunk, _encoding, done) => void child.stdin.write(chunk, () => done()),
@@ -46,19 +74,29 @@ export function connectBySsh({ destination, port }: SshHost): Duplex {
       );
   });
   stream.once('close', () => child.kill());
-  return stream;
+  // An agent expects these methods of a socket. An idle connection must not keep this process running; ssh ends with
+  // it, because its input is closed.
+  const handles = [child, child.stdin, child.stdout, child.stderr] as unknown as Socket[];
+  return Object.assign(stream, {
+    ref: () => handles.map((handle) => handle.ref()),
+    unref: () => handles.map((handle) => handle.unref()),
+  });
 }
 
-/** Passes standard input and output on to the daemon's socket at `path`, until both directions have ended. */
+/** Passes standard input and output on to the daemon's socket at `path`, until the daemon closes the connection. */
 export function relayStandardStreams(path: string): Promise<void> {
   return new Promise((resolve, reject) => {
-    const socket = connect({ path, allowHalfOpen: true });
+    const socket = connect(path);
     socket.once('error', (error) =>
       reject(
         new ShoalError('unavailable', `cannot connect to the Shoal daemon at ${path}: ${error.message}`),
       ),
     );
-    socket.once('close', () => resolve());
+    socket.once('close', () => {
+      // The client learns that the connection is closed only when this process exits.
+      process.stdin.destroy();
+      resolve();
+    });
     process.stdin.pipe(socket);
     socket.pipe(process.stdout);
   });

@@ -216,7 +216,7 @@ function addRestore(backup: Command, context: Context): void {
         'pause',
         'drain',
       ] as const);
-      const nodeId = await client.postBytes<string>(
+      const nodeId = await client.post<string>(
         '/swarm/restore',
         readBackupFile(file),
         {

@@ -36,16 +36,13 @@ export function makeProgram(): Command {
     .option('-H, --host <host>', `daemon to connect to (default: $SHOAL_HOST or ${defaultHost})`)
     .enablePositionalOptions()
     .addHelpText('after', '\nRun "shoal COMMAND --help" for more information on a command.');
+  let client: ApiClient | undefined;
   const context: Context = {
     clock: realClock,
     client: () => {
-      const { host } = program.opts<{ host?: string }>();
-      const certPath = process.env.SHOAL_CERT_PATH ?? join(homedir(), '.shoal');
-      const text = host ?? (process.env.SHOAL_HOST || defaultHost);
-      const parsed = parseHost(text, certPath);
-      const print = (line: string) => void process.stderr.write(`${line}\n`);
-      if (parsed) return new ApiClient(parsed, undefined, { clock: realClock, print });
-      throw new UsageError(`"${text}" is not a host: write unix:///PATH, ssh://USER@HOST or tcp://HOST:PORT`);
+      // All requests of a command share one client, and with it the connection.
+      client ??= clientOf(program.opts<{ host?: string }>().host ?? (process.env.SHOAL_HOST || defaultHost));
+      return client;
     },
   };
   addSwarmCommands(program, context);
@@ -71,6 +68,13 @@ export function makeProgram(): Command {
   addDockerHints(program);
   for (const command of allCommands(program)) finish(command);
   return program;
+}
+
+function clientOf(text: string): ApiClient {
+  const host = parseHost(text, process.env.SHOAL_CERT_PATH ?? join(homedir(), '.shoal'));
+  const print = (line: string) => void process.stderr.write(`${line}\n`);
+  if (host) return new ApiClient(host, undefined, { clock: realClock, print });
+  throw new UsageError(`"${text}" is not a host: write unix:///PATH, ssh://USER@HOST or tcp://HOST:PORT`);
 }
 
 /** Settings of every command: sorted help, errors as exceptions, and a hint at the help after them. */

@@ -42,11 +42,21 @@ async function checkDaemon(client: ApiClient): Promise<void> {
   }
 }
 
-function openBrowser(link: string): void {
-  const { BROWSER, DISPLAY, WAYLAND_DISPLAY } = process.env;
+/** The command that opens a link; empty when there is none. */
+export function browserCommand(
+  platform: string,
+  { BROWSER, DISPLAY, WAYLAND_DISPLAY }: NodeJS.ProcessEnv,
+): string[] {
+  if (BROWSER) return [BROWSER];
+  // Unlike `start`, this needs no shell, which would interpret characters of the link.
+  if (platform === 'win32') return ['rundll32', 'url.dll,FileProtocolHandler'];
+  if (platform === 'darwin') return ['open'];
   // Without a display, xdg-open would use up the link in a text browser.
-  const program =
-    BROWSER || (process.platform === 'darwin' ? 'open' : (DISPLAY || WAYLAND_DISPLAY) && 'xdg-open');
+  return DISPLAY || WAYLAND_DISPLAY ? ['xdg-open'] : [];
+}
+
+function openBrowser(link: string): void {
+  const [program, ...words] = browserCommand(process.platform, process.env);
   const { port } = new URL(link);
   const hint = () =>
     printNote(
@@ -54,7 +64,7 @@ function openBrowser(link: string): void {
     );
   if (!program) hint();
   else
-    spawn(program, [link], { stdio: 'ignore', detached: true })
+    spawn(program, [...words, link], { stdio: 'ignore', detached: true })
       .once('error', hint)
       .once('exit', (status) => status && hint());
 }

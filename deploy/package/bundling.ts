@@ -83,6 +83,7 @@ export async function bundlePage(root: string, target: string): Promise<Metafile
     loader: { '.html': 'copy', '.svg': 'copy' },
     bundle: true,
     plugins: [separateBundles],
+    alias: { 'node:path': 'path-browserify' },
     format: 'esm',
     target: 'es2023',
     minify: true,

@@ -5,6 +5,7 @@
  * services, networks, secrets and configs, warnings, and unsupported features, each with its line. It does not access
  * disks, registries or the cluster: plan.ts compares the specs with the cluster.
  */
+import nodePath, { type PlatformPath } from 'node:path';
 import { stringify } from 'yaml';
 import type { ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec } from '../objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../runtime/errors.ts';
@@ -13,7 +14,7 @@ import { canonicalTree, mergeTrees } from './merge.ts';
 import { dataSpecsOf, networkSpecsOf } from './objects.ts';
 import type { ComposeFile } from './schema.ts';
 import { checkSchema } from './schema-check.ts';
-import { ProblemList, type ReadFile, resolvePath, Scope } from './scope.ts';
+import { ProblemList, type ReadFile, Scope } from './scope.ts';
 import { serviceSpecOf } from './service.ts';
 import { readTree, type Tree, toPlain } from './yaml-tree.ts';
 
@@ -25,6 +26,8 @@ export interface ComposeInput {
   /** Used for `${NAME}`, variables without a value, and HOME for `~`. */
   readonly environment: Readonly<Record<string, string>>;
   readonly readFile: ReadFile;
+  /** The rules for paths; by default those of this machine. */
+  readonly paths?: PlatformPath;
 }
 
 /** A compose file that matches the schema. */
@@ -75,11 +78,12 @@ export function parseCompose(
 
 /** Reads what `env_file` names. Without a way to read files there are no variables. */
 function variablesReader(
-  { files, folder, environment, readFile }: Parameters<typeof parseCompose>[0],
+  input: Parameters<typeof parseCompose>[0],
   problems: ProblemList,
 ): VariableSources['readFile'] {
+  const { readFile } = input;
   return (at, path, name) => {
-    const place = resolvePath(folder ?? directoryOf(files[0]!.path), environment.HOME, name);
+    const place = resolvePath(input, name);
     try {
       const content = readFile?.(place);
       if (content === undefined) {
@@ -104,11 +108,7 @@ function variablesReader(
 export function compileCompose(input: ComposeInput, stackName: string): CompiledStack {
   checkStackName(stackName);
   const parsed = parseCompose(input);
-  const folder = input.folder ?? directoryOf(input.files[0]!.path);
-  const scope = new Scope(
-    { stackName, environment: input.environment, readFile: input.readFile, folder },
-    parsed,
-  );
+  const scope = new Scope({ ...input, stackName, resolve: (name) => resolvePath(input, name) }, parsed);
   const entries = Object.entries(parsed.file.services ?? {});
   if (entries.length === 0) scope.error(['services'], 'no services: a stack has at least one');
   if (parsed.file.name !== undefined && parsed.file.name !== stackName) {
@@ -149,10 +149,15 @@ export function checkStackName(name: string): void {
   );
 }
 
-function directoryOf(path: string): string {
-  const at = path.lastIndexOf('/');
-  if (at < 0) return '.';
-  return at === 0 ? '/' : path.slice(0, at);
+/** A path as seen from the compose file's directory; `~` is the user's home directory. */
+function resolvePath(input: Parameters<typeof parseCompose>[0], name: string): string {
+  const { paths = nodePath, folder = paths.dirname(input.files[0]!.path), environment } = input;
+  const home = environment.HOME ?? environment.USERPROFILE;
+  const joined = (rules: PlatformPath, ...parts: string[]) => rules.join(...parts).replace(/(?<=.)\/$/, '');
+  if (home !== undefined && /^~([/\\]|$)/.test(name)) return joined(paths, home, name.slice(1));
+  // The source of a bind mount is a path on a node, and keeps its slashes on every client.
+  if (name.startsWith('/')) return joined(nodePath.posix, name);
+  return paths.isAbsolute(name) ? joined(paths, name) : joined(paths, folder, name);
 }
 
 /** A secret from a driver has no data of its own. */

@@ -48,21 +48,22 @@ export class Scope {
   readonly places = new Map<string, string>();
   readonly #tree: Tree;
   readonly #readFile: ReadFile;
-  readonly #folder: string;
+  /** Resolves a path relative to the compose file's directory; `~` is the user's home directory. */
+  readonly resolve: (name: string) => string;
 
   constructor(
     input: {
       stackName: string;
       environment: Readonly<Record<string, string>>;
       readFile: ReadFile;
-      folder: string;
+      resolve: (name: string) => string;
     },
     parsed: { file: ComposeFile; tree: Tree; problems: ProblemList },
   ) {
     this.stackName = input.stackName;
     this.environment = input.environment;
     this.#readFile = input.readFile;
-    this.#folder = input.folder;
+    this.resolve = input.resolve;
     this.file = parsed.file;
     this.#tree = parsed.tree;
     this.problems = parsed.problems;
@@ -137,11 +138,6 @@ export class Scope {
     }
   }
 
-  /** Resolves a path relative to the compose file's directory; `~` is the user's home directory. */
-  resolve(name: string): string {
-    return resolvePath(this.#folder, this.environment.HOME, name);
-  }
-
   /** The name of an object in the cluster: its explicit name, else the stack's name with the key. */
   nameOf(
     key: string,
@@ -173,23 +169,6 @@ export class Scope {
   labels(own: Record<string, string> | undefined): Record<string, string> {
     return { ...own, [stackLabel]: this.stackName };
   }
-}
-
-/** A path as seen from `folder`; `~` is `home`. */
-export function resolvePath(folder: string, home: string | undefined, name: string): string {
-  if (home !== undefined && /^~(\/|$)/.test(name)) return joinPath(home, name.slice(1));
-  return name.startsWith('/') ? joinPath('/', name) : joinPath(folder, name);
-}
-
-function joinPath(base: string, name: string): string {
-  const parts: string[] = [];
-  for (const part of `${base}/${name}`.split('/')) {
-    if (part === '' || part === '.') continue;
-    if (part === '..' && parts.length > 0 && parts.at(-1) !== '..') parts.pop();
-    else if (part !== '..' || !base.startsWith('/')) parts.push(part);
-  }
-  const joined = parts.join('/');
-  return base.startsWith('/') ? `/${joined}` : joined || '.';
 }
 
 /** The object without undefined fields. */

@@ -78,6 +78,8 @@ describe('the client, while a request has no response', () => {
     assert.equal(timers.size, 0);
     const failed = client.get('/nodes');
     (await next('/nodes')).destroy();
+    // The first attempt used the kept connection, so the read is sent again.
+    (await next('/nodes')).destroy();
     await assert.rejects(failed, /cannot connect/);
     assert.equal(timers.size, 0);
   });

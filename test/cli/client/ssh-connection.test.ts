@@ -1,11 +1,9 @@
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
-import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import http from 'node:http';
-import { tmpdir } from 'node:os';
-import { delimiter, join } from 'node:path';
-import { promisify } from 'node:util';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { parseHost } from '../../../cli/client/api-client.ts';
+import { runProgram, TestDaemon } from '../clusters/daemon.ts';
+import { StandInSsh, standInHost } from './stand-in-ssh.ts';
 
 describe('client: a daemon on another machine, through ssh', () => {
   it('reads its address, and takes nothing for an option of ssh', () => {
@@ -17,41 +15,56 @@ describe('client: a daemon on another machine, through ssh', () => {
       assert.equal(read(text), undefined, text);
   });
 
-  describe('with a program that plays ssh', () => {
-    let folder: string;
-    let daemon: http.Server;
+  describe('with a program that plays ssh', function () {
+    this.timeout(120_000);
+    let daemon: TestDaemon;
+    let ssh: StandInSsh;
     before(async () => {
-      folder = mkdtempSync(join(tmpdir(), 'shoal-ssh-'));
-      daemon = http.createServer((_request, response) => response.end('[]'));
-      await new Promise<void>((resolve) => daemon.listen(join(folder, 'shoal.sock'), resolve));
-      const write = (name: string, text: string) => {
-        writeFileSync(join(folder, name), `#!/bin/sh\n${text}\n`);
-        chmodSync(join(folder, name), 0o755);
-      };
-      write('shoal', `exec "${process.execPath}" "${join(process.cwd(), 'dist/cli/shoal.js')}" "$@"`);
-      write(
-        'ssh',
-        `[ "$*" = "-p 2222 -T -- root@h1 shoal __connect" ] || { echo "ssh: no route to host" >&2; exit 255; }
-SHOAL_HOST=unix://${folder}/shoal.sock exec shoal __connect`,
+      daemon = await TestDaemon.start('n1');
+      await daemon.out('swarm', 'init');
+      await daemon.out('service', 'create', '-d', '--name', 'web', 'nginx');
+      ssh = new StandInSsh(daemon.folder, daemon.socket);
+    });
+    after(() => daemon?.destroy());
+
+    async function loginsOf(host: string, ...words: string[]) {
+      const before = ssh.logins;
+      const result = await runProgram('shoal', ['-H', host, ...words], { env: { PATH: ssh.path } });
+      return { ...result, logins: ssh.logins - before };
+    }
+
+    it('logs in once for a command', async () => {
+      const file = join(daemon.folder, 'shop.yml');
+      writeFileSync(file, 'services:\n  a: {image: nginx}\n');
+      const commands: [words: string, output: RegExp][] = [
+        ['service update --replicas 2 web', /^web/],
+        ['service ps web', /web\.2 +nginx/],
+        [`stack deploy -c ${file} shop`, /Creating service shop_a/],
+        ['service logs web', /(?:)/],
+      ];
+      for (const [words, output] of commands) {
+        const { status, stdout, stderr, logins } = await loginsOf(standInHost, ...words.split(' '));
+        assert.deepEqual([status, logins], [0, 1], `${words}: ${stderr}`);
+        assert.match(stdout, output);
+      }
+    });
+
+    it('ends with a command in a task', async () => {
+      const { status, stdout, stderr } = await loginsOf(
+        standInHost,
+        'task',
+        'exec',
+        'web.1',
+        'echo',
+        'hello',
       );
-    });
-    after(() => {
-      daemon.close();
-      rmSync(folder, { recursive: true });
-    });
-    const shoal = (host: string) =>
-      promisify(execFile)(join(folder, 'shoal'), ['-H', host, 'service', 'ls'], {
-        env: { ...process.env, PATH: `${folder}${delimiter}${process.env.PATH}` },
-      });
-
-    it('sends requests to it', async () => {
-      assert.match((await shoal('ssh://root@h1:2222')).stdout, /^ID +NAME/);
+      assert.deepEqual([status, stdout], [0, 'hello\n'], stderr);
     });
 
-    it('prints what ssh says when there is no connection', async () => {
-      await assert.rejects(shoal('ssh://root@h2:2222'), {
-        stderr: /cannot connect to the Shoal daemon at root@h2: ssh: no route to host/,
-      });
+    it('prints what ssh says when there is no connection, and tries once for parallel requests', async () => {
+      const { stderr, logins } = await loginsOf('ssh://root@h2:2222', 'service', 'inspect', 'a', 'b', 'c');
+      assert.match(stderr, /cannot connect to the Shoal daemon at root@h2: ssh: no route to host/);
+      assert.equal(logins, 1);
     });
   });
 });

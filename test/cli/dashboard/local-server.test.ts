@@ -5,6 +5,7 @@ import { get, type IncomingMessage } from 'node:http';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { gzipSync } from 'node:zlib';
+import { browserCommand } from '../../../cli/dashboard/dashboard-command.ts';
 import { pageFolder } from '../../../cli/dashboard/page-files.ts';
 import { repositoryRoot, waitFor } from '../../lab/lab.ts';
 import { TestApi } from '../../manager/api/host.ts';
@@ -92,9 +93,18 @@ describe('shoal dashboard', () => {
         await waitFor('the browser', 20_000, () => readFileSync(join(folder, 'opened'), 'utf8') || false),
       );
       assert.match(await (await fetch(nodes, { headers: { cookie } })).text(), /"Hostname":"m1"/);
+      const missing = await fetch(`${nodes}/missing`, { headers: { cookie } });
+      assert.equal(missing.headers.get('shoal-error-code'), 'not-found');
     } finally {
       remote.stop();
     }
+  });
+
+  it('has a command that opens the browser on each system with a display', () => {
+    assert.deepEqual(browserCommand('win32', {}), ['rundll32', 'url.dll,FileProtocolHandler']);
+    assert.deepEqual(browserCommand('darwin', {}), ['open']);
+    assert.deepEqual(browserCommand('linux', { DISPLAY: ':0' }), ['xdg-open']);
+    assert.deepEqual(browserCommand('linux', {}), []);
   });
 
   it('does not start on a node that is no manager', async () => {

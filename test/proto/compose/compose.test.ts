@@ -1,7 +1,8 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: variables of compose files, not of this one
+
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, win32 } from 'node:path';
 import { compileCompose, parseCompose } from '../../../proto/compose/compose.ts';
 import { describeWithCorpus } from '../../corpus.ts';
 import { compile, complaints, stackLabels, web } from './files.ts';
@@ -394,6 +395,26 @@ describe('compose: errors have their line', () => {
     );
     const { services } = compileCompose({ ...input, folder: '/srv/app' }, 'a');
     assert.equal(services[0]?.TaskTemplate.ContainerSpec.Mounts?.[0]?.Source, '/srv/app/x');
+  });
+
+  it('finds files by the rules of Windows, and keeps the paths of nodes', () => {
+    const read: string[] = [];
+    const names = ['../a.env', 'C:/s/b.env', '.\\c.env', '~\\d.env'];
+    const content = web(`env_file: ${JSON.stringify(names)}`, 'volumes: [/var/run/:/run]');
+    const { services } = compileCompose(
+      {
+        files: [{ path: 'C:\\app\\deploy\\compose.yml', content }],
+        environment: { USERPROFILE: 'C:\\Users\\me' },
+        readFile: (path) => `N=${read.push(path)}`,
+        paths: win32,
+      },
+      'a',
+    );
+    assert.deepEqual(
+      [...new Set(read)],
+      ['C:\\app\\a.env', 'C:\\s\\b.env', 'C:\\app\\deploy\\c.env', 'C:\\Users\\me\\d.env'],
+    );
+    assert.equal(services[0]?.TaskTemplate.ContainerSpec.Mounts?.[0]?.Source, '/var/run');
   });
 
   it('a stack needs a valid name', () => {

@@ -1,0 +1,75 @@
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import http from 'node:http';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { ApiClient, parseHost } from '../../../cli/client/api-client.ts';
+import { StandInSsh, standInHost } from './stand-in-ssh.ts';
+
+/** It keeps running when the daemon closes the connection. */
+const relayOf020 = `-e "const socket = require('net').connect({ path: process.env.SHOAL_HOST.slice(7), allowHalfOpen: true });
+process.stdin.pipe(socket).pipe(process.stdout)"`;
+
+for (const way of ['a local socket', 'ssh', 'ssh with the relay of 0.2.0']) {
+  describe(`client: the connection over ${way}`, function () {
+    this.timeout(60_000);
+    const { PATH } = process.env;
+    let folder: string;
+    let daemon: http.Server;
+    let client: ApiClient;
+    let requests: string[];
+    let connections: number;
+
+    beforeEach(async () => {
+      folder = mkdtempSync(join(tmpdir(), 'shoal-client-'));
+      const socket = join(folder, 'shoal.sock');
+      requests = [];
+      connections = 0;
+      daemon = http.createServer({ keepAliveTimeout: 0 }, ({ method, url, socket: connection }, response) => {
+        if (url !== '/_ping') requests.push(`${method} ${url}`);
+        if (url === '/dropped') connection.destroy();
+        else if (url === '/stream') response.flushHeaders();
+        else response.end('{}');
+      });
+      daemon.on('connection', () => connections++);
+      await new Promise<void>((resolve) => daemon.listen(socket, resolve));
+      process.env.PATH = new StandInSsh(folder, socket, way === 'ssh' ? undefined : relayOf020).path;
+      client = new ApiClient(
+        parseHost(way.startsWith('ssh') ? standInHost : `unix://${socket}`, undefined)!,
+        '',
+      );
+    });
+    afterEach(() => {
+      process.env.PATH = PATH;
+      daemon.close();
+      daemon.closeAllConnections();
+      rmSync(folder, { recursive: true });
+    });
+
+    it('is kept, and is replaced when the daemon has closed it', async () => {
+      await client.get('/a');
+      await client.post('/b', {});
+      assert.equal(connections, 1);
+      daemon.closeAllConnections();
+      await client.get('/c');
+      daemon.closeAllConnections();
+      await client.post('/d', {});
+      assert.deepEqual(requests, ['GET /a', 'POST /b', 'GET /c', 'POST /d']);
+    });
+
+    it('does not hold up requests while it carries a stream', async () => {
+      const stream = await client.open('GET', '/stream');
+      assert.deepEqual(await client.get('/a'), {});
+      stream.destroy();
+    });
+
+    // The older relay leaves the client waiting.
+    if (way.endsWith('0.2.0')) return;
+    it('does not repeat a write that got no response', async () => {
+      await client.get('/a');
+      await assert.rejects(client.post('/dropped', {}), { code: 'unavailable' });
+      await client.get('/b');
+      assert.deepEqual(requests, ['GET /a', 'POST /dropped', 'GET /b']);
+    });
+  });
+}

@@ -1,0 +1,32 @@
+/** A program named ssh that counts its logins and runs the relay on this machine. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+/** The only host that it reaches. */
+export const standInHost = 'ssh://root@h1:2222';
+
+const shoal = fileURLToPath(new URL('../../../cli/shoal.js', import.meta.url));
+
+export class StandInSsh {
+  /** The value of PATH with which it is found. */
+  readonly path: string;
+  readonly #log: string;
+
+  /** `relay`: the arguments of Node for the program at the other end. */
+  constructor(folder: string, socket: string, relay = `"${shoal}" __connect`) {
+    this.path = `${folder}${delimiter}${process.env.PATH}`;
+    this.#log = join(folder, 'logins');
+    writeFileSync(this.#log, '');
+    const script = `#!/bin/sh
+echo >>${this.#log}
+[ "$*" = "-o ConnectTimeout=30 -p 2222 -T -- root@h1 shoal __connect" ] || { echo "ssh: no route to host" >&2; exit 255; }
+SHOAL_HOST=unix://${socket} exec "${process.execPath}" ${relay}
+`;
+    writeFileSync(join(folder, 'ssh'), script, { mode: 0o755 });
+  }
+
+  get logins(): number {
+    return readFileSync(this.#log).length;
+  }
+}
