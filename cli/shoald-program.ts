@@ -187,7 +187,7 @@ function endOnFault(log: Log): void {
     const stack = error instanceof Error ? error.stack : undefined;
     log.error(
       { ...(stack ? { stack } : {}) },
-      `shoald stops because of an unexpected error: ${messageOf(error)}`,
+      `shoald is exiting because of an unexpected error: ${messageOf(error)}`,
     );
     process.exit(1);
   };

@@ -99,7 +99,7 @@ async function restoreAndRestart(
   if (failure !== undefined) throw failure;
   const different = kinds.filter((kind) => before[kind] !== after[kind]);
   return different.length > 0
-    ? `after a restart the restored manager holds other objects: ${different.join(', ')}`
+    ? `after a restart the restored manager has different objects: ${different.join(', ')}`
     : undefined;
 }
 

@@ -306,7 +306,7 @@ export class Manager {
     if (node.Spec.Role !== 'manager') {
       throw new ShoalError(
         'permission-denied',
-        `node ${nodeId} is a worker now, whatever its certificate says: promote it first`,
+        `node ${nodeId} is now a worker, although it has a manager certificate: promote it first`,
       );
     }
     requireManagerRelease(this.store, 'this node', release);

@@ -94,8 +94,7 @@ function passOn(from: Socket, to: Socket): void {
 
 /** Nothing has been sent on this connection yet, so its client waits for an HTTP response. */
 function refuse(client: Socket): void {
-  const message =
-    'shoald is not running on this node: start it, or check its log for why it exited, and try again';
+  const message = 'shoald is not running on this node: start it, or check its log, and try again';
   const body = `${JSON.stringify({ message })}\n`;
   const head = [
     'HTTP/1.1 503 Service Unavailable',

@@ -33,9 +33,9 @@ interface Report {
 export function addDoctor(program: Command, context: Context): void {
   program
     .command('doctor')
-    .description('look for what will cause trouble in the cluster; the exit status is 1 if there is anything')
-    .option('--fix', 'renew overdue certificates, and remove unused images without a tag from full disks')
-    .option('--format <format>', 'json, for programs')
+    .description('find problems and show how to fix them; exits with status 1 if there are any')
+    .option('--fix', 'renew overdue certificates, and remove unused untagged images from full disks')
+    .option('--format <format>', 'output format: json')
     .action(async ({ fix, format }: { fix?: boolean; format?: string }) => {
       if (format !== undefined) parseChoice(format, '--format', ['json'] as const);
       const first = await reportOf(context.client());
@@ -105,7 +105,7 @@ async function repair(context: Context, before: Report): Promise<Report> {
     try {
       if (fix.action === 'prune-images') {
         const { Removed } = await client.post<{ Removed: number }>(path, undefined);
-        printNote(`${where}: unused images without a tag removed: ${Removed}`);
+        printNote(`${where}: unused untagged images removed: ${Removed}`);
       } else {
         await retryOnConflict(() => client.post(path, undefined));
         renewing.add(fix.nodeId);

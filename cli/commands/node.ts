@@ -43,7 +43,7 @@ export function addNodeCommands(program: Command, context: Context): void {
     .alias('remove')
     .description('remove nodes that have left or are down')
     .argument('<node...>')
-    .option('-f, --force', 'remove it even if it is not down')
+    .option('-f, --force', 'force remove a node that is not down')
     .action((nodes: string[], flags: { force?: boolean }) =>
       forEach(nodes, async (name) => {
         await context.client().delete(nodePath(name), flags.force ? { force: 'true' } : {});
@@ -58,7 +58,7 @@ function nodePath(name: string): string {
 
 function addList(node: Command, context: Context): void {
   listOptions(node.command('ls').alias('list').description('list nodes'))
-    .option('-f, --filter <filter>', 'id, label, name, role or membership: key=value', collect)
+    .option('-f, --filter <filter>', 'filter by id, label, name, role or membership (key=value)', collect)
     .action(async (flags: ListOptions & { filter?: string[] }) => {
       const client = context.client();
       const nodes = await client.get<ListedNode[]>('/nodes', { filters: filterQuery(flags.filter) });
@@ -157,8 +157,8 @@ function managerStatus(row: ListedNode): string {
 function addInspect(node: Command, context: Context): void {
   const command = node
     .command('inspect')
-    .description('print nodes in full')
-    .argument('<node...>', 'ids, names or self');
+    .description('display detailed information on one or more nodes')
+    .argument('<node...>', 'node IDs, names or "self"');
   inspectOptions(command, true).action((names: string[], flags: InspectFlags) =>
     inspect(names, flags, {
       type: 'Node',
@@ -239,7 +239,10 @@ function plugins(list: readonly { Type: string; Name: string }[]): string[] {
 
 function addTasks(node: Command, context: Context): void {
   taskListOptions(
-    node.command('ps').description("list a node's tasks").argument('[node...]', 'default: self'),
+    node
+      .command('ps')
+      .description('list tasks running on one or more nodes')
+      .argument('[node...]', 'default: self'),
   ).action(async (names: string[], flags: TaskListFlags) => {
     const client = context.client();
     const wanted = names.length > 0 ? names : ['self'];
@@ -272,12 +275,12 @@ const availabilities = ['active', 'pause', 'drain'] as const;
 function addUpdate(node: Command, context: Context): void {
   node
     .command('update')
-    .description('change a node')
+    .description('update a node')
     .argument('<node>')
-    .option('--availability <availability>', 'active, pause or drain')
-    .option('--role <role>', 'worker or manager')
-    .option('--label-add <key=value>', 'add or change a label', collect)
-    .option('--label-rm <key>', 'remove a label', collect)
+    .option('--availability <availability>', 'availability of the node: active, pause or drain')
+    .option('--role <role>', 'role of the node: worker or manager')
+    .option('--label-add <key=value>', 'add or update a node label', collect)
+    .option('--label-rm <key>', 'remove a node label', collect)
     .action(async (name: string, flags: UpdateFlags) => {
       await changeNode(context, name, (spec) => updatedSpec(spec, name, flags));
       print(name);
@@ -322,7 +325,7 @@ function addRoles(node: Command, context: Context): void {
     if (verb === 'promote') {
       command.option(
         '--demote <manager>',
-        'manager that becomes a worker at the moment when the new one has caught up and gets its vote',
+        'demote this manager in the same step, once the new manager has caught up',
       );
     }
     command.action(async (names: string[], flags: { demote?: string }) => {
@@ -345,5 +348,5 @@ async function replaceManager(context: Context, names: readonly string[], manage
     throw new UsageError('--demote replaces one manager by one node: name one node to promote');
   }
   await context.client().post(`${nodePath(name)}/promote`, undefined, { demote: manager });
-  print(`Node ${name} takes the place of manager ${manager} as soon as it has caught up.`);
+  print(`Node ${name} will replace manager ${manager} as soon as it has caught up.`);
 }

@@ -149,10 +149,7 @@ function addDeploy(stack: Command, context: Context): void {
     .description('deploy a new stack or update an existing stack atomically')
     .argument('<stack>')
     .option('--prune', 'prune services that are no longer referenced')
-    .option(
-      '--plan-version <version>',
-      'deploy only if the plan still matches this version from `stack plan`',
-    )
+    .option('--plan-version <version>', 'deploy only if `stack plan` still gives this version')
     .option('--with-registry-auth', 'send registry authentication details to the nodes')
     .addOption(
       // The nodes resolve an image when they pull it.

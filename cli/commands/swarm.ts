@@ -59,18 +59,21 @@ function addInit(swarm: Command, context: Context): void {
   const command = swarm
     .command('init')
     .description('create a cluster with this node as its first manager')
-    .option('--advertise-addr <address>', 'address at which other nodes reach this one (HOST[:PORT])')
-    .option('--listen-addr <address>', "address of the cluster's port (default: the daemon's --listen-addr)")
-    .option('--availability <availability>', 'active, pause or drain', 'active')
-    .option('--autolock', 'encrypt the managers’ disks with a key that each needs after a restart')
+    .option('--advertise-addr <address>', 'address advertised to other nodes (HOST[:PORT])')
+    .option('--listen-addr <address>', "listen address (default: the daemon's --listen-addr)")
+    .option('--availability <availability>', 'availability: active, pause or drain', 'active')
+    .option('--autolock', 'enable manager autolocking (an unlock key is required to start a stopped manager)')
     .option(
       '--force-new-cluster',
-      'recover from a lost quorum with this manager as the only one; the others must never run again',
+      'recover from a lost quorum by making this node the only manager; never start the old managers again',
     )
-    .option('--default-addr-pool <cidr>', 'address pool for the subnets of networks', collectCommas)
-    .option('--default-addr-pool-mask-length <length>', 'length of a subnet’s mask (default 24)')
-    .option('--data-path-addr <address>', 'address or interface for traffic between containers')
-    .option('--data-path-port <port>', 'port for traffic between containers (default 4789)');
+    .option('--default-addr-pool <cidr>', 'default address pool in CIDR format', collectCommas)
+    .option(
+      '--default-addr-pool-mask-length <length>',
+      'subnet mask length for the address pool (default 24)',
+    )
+    .option('--data-path-addr <address>', 'address or interface to use for data path traffic')
+    .option('--data-path-port <port>', 'port to use for data path traffic (default 4789)');
   settingOptions(command).action((flags: InitFlags) => init(context, flags));
   refuseFlags(command, ['--external-ca <specification>']);
 }
@@ -92,11 +95,11 @@ async function init(context: Context, flags: InitFlags): Promise<void> {
 /** Adds the options that init and update share. */
 function settingOptions(command: Command): Command {
   return command
-    .option('--task-history-limit <count>', 'ended tasks kept for each slot (default 5)')
-    .option('--cert-expiry <duration>', 'how long a node’s certificate is valid (default 2160h)')
-    .option('--dispatcher-heartbeat <duration>', 'time between two heartbeats of a node')
-    .option('--snapshot-interval <count>', 'log entries between two snapshots (default 10000)')
-    .option('--max-snapshots <count>', 'older snapshots to keep');
+    .option('--task-history-limit <count>', 'task history retention limit (default 5)')
+    .option('--cert-expiry <duration>', 'validity period for node certificates (default 2160h)')
+    .option('--dispatcher-heartbeat <duration>', 'dispatcher heartbeat period')
+    .option('--snapshot-interval <count>', 'number of log entries between Raft snapshots (default 10000)')
+    .option('--max-snapshots <count>', 'number of additional Raft snapshots to retain');
 }
 
 /** Collects an option whose values may also be one word, separated by commas. */
@@ -167,12 +170,12 @@ function addJoin(swarm: Command, context: Context): void {
   swarm
     .command('join')
     .description('join a cluster as a worker or manager, depending on the token')
-    .argument('<address>', 'a manager: HOST:PORT')
+    .argument('<address>', 'address of a manager (HOST:PORT)')
     .requiredOption('--token <token>', 'join token (shoal swarm join-token worker|manager)')
-    .option('--advertise-addr <address>', 'address at which other nodes reach this one (HOST[:PORT])')
-    .option('--listen-addr <address>', "address of the cluster's port, if the node is a manager")
-    .option('--data-path-addr <address>', 'address or interface for traffic between containers')
-    .option('--availability <availability>', 'active, pause or drain', 'active')
+    .option('--advertise-addr <address>', 'address advertised to other nodes (HOST[:PORT])')
+    .option('--listen-addr <address>', 'listen address, used if the node is a manager')
+    .option('--data-path-addr <address>', 'address or interface to use for data path traffic')
+    .option('--availability <availability>', 'availability: active, pause or drain', 'active')
     .action(async (address: string, flags: { token: string } & InitFlags) => {
       const client = context.client();
       await client.post('/swarm/join', {
@@ -197,8 +200,8 @@ function addJoinToken(swarm: Command, context: Context): void {
     .command('join-token')
     .description('print or rotate the token for joining nodes')
     .argument('<role>', 'worker or manager')
-    .option('--rotate', 'create a new token; the old one is no longer accepted')
-    .option('-q, --quiet', 'print the token only')
+    .option('--rotate', 'rotate the join token; the old token stops working')
+    .option('-q, --quiet', 'only display the token')
     .action(async (roleText: string, flags: { rotate?: boolean; quiet?: boolean }) => {
       const role = parseChoice(roleText, 'role', ['worker', 'manager'] as const);
       const client = context.client();
@@ -218,11 +221,11 @@ function addJoinToken(swarm: Command, context: Context): void {
 function addLeave(swarm: Command, context: Context): void {
   swarm
     .command('leave')
-    .description('take this node out of its cluster')
-    .option('-f, --force', 'leave even as a manager; its state of the cluster is kept for 7 days')
+    .description('leave the cluster')
+    .option('-f, --force', 'force a manager to leave; its cluster state is kept for 7 days')
     .option(
       '--undo [name]',
-      'return to a cluster that this manager left by force: the last one, or the one kept under this name',
+      'undo a forced leave by restoring the saved state with this name (default: the latest)',
     )
     .action(async (flags: { force?: boolean; undo?: string | true }) => {
       if (flags.undo !== undefined) return undoLeave(context, flags.undo === true ? '' : flags.undo);
@@ -260,31 +263,34 @@ async function updateSwarm(
 function addUpdate(swarm: Command, context: Context): void {
   const command = swarm
     .command('update')
-    .description("change the cluster's settings")
+    .description("update the cluster's settings")
     .option(
       '--autolock [true|false]',
-      'encrypt the managers’ disks with a key that each needs after a restart',
+      'enable manager autolocking (an unlock key is required to start a stopped manager)',
     )
     .option(
       '--allow-privileges <list>',
-      `privileges that services may have on their hosts: all, none, or some of ${grants.join(',')} (default none)`,
+      `host privileges that services may use: all, none, or a list of ${grants.join(',')} (default none)`,
     )
     .option(
       '--return-within <duration>',
-      'how long a node may still renew an expired certificate (default 720h; 0s: not at all)',
+      'how long after expiry a node can renew its certificate (default 720h; 0s to disable)',
     )
-    .option('--max-replicas <count>', `how many replicas a service may have (default ${defaultMaxReplicas})`)
+    .option(
+      '--max-replicas <count>',
+      `maximum number of replicas per service (default ${defaultMaxReplicas})`,
+    )
     .option(
       '--restart-grace <duration>',
-      `how long tasks stay on a node while its daemon restarts (default ${formatDurationMs(defaultRestartGraceMs)}; 0s: not at all)`,
+      `how long tasks stay on a node while its daemon restarts (default ${formatDurationMs(defaultRestartGraceMs)}; 0s to disable)`,
     )
     .option(
       '--cleanup-after <duration>',
-      'remove images and stopped containers that were unused for so long, except images of services and their rollbacks (default 0s: off)',
+      'remove images and stopped containers that were unused for this long, except images needed by services or rollbacks (default 0s: off)',
     )
     .option(
       '--cleanup-min-free <percent>',
-      'remove them, oldest first, while less of a node’s disk is free (default 0%: off)',
+      'remove unused images and stopped containers, oldest first, while free disk space is below this percentage (default 0%: off)',
     );
   settingOptions(command).action(
     async (
@@ -356,8 +362,8 @@ function addUnlock(swarm: Command, context: Context): void {
   swarm
     .command('unlock-key')
     .description('print or rotate the key that unlocks managers')
-    .option('--rotate', 'create a new key')
-    .option('-q, --quiet', 'print the key only')
+    .option('--rotate', 'rotate the unlock key')
+    .option('-q, --quiet', 'only display the key')
     .action(async (flags: { rotate?: boolean; quiet?: boolean }) => {
       if (flags.rotate) {
         await updateSwarm(context, (spec) => spec, { rotateManagerUnlockKey: 'true' });
@@ -380,9 +386,9 @@ function addCa(swarm: Command, context: Context): void {
     .command('ca')
     .description("print or rotate the cluster's root certificate")
     .option('--rotate', 'create a new root certificate; every node gets a new certificate')
-    .option('--cert-expiry <duration>', 'how long a node’s certificate is valid (with --rotate)')
-    .option('-d, --detach', 'do not wait until every node has its new certificate')
-    .option('-q, --quiet', 'do not show progress')
+    .option('--cert-expiry <duration>', 'validity period for node certificates (with --rotate)')
+    .option('-d, --detach', 'exit immediately instead of waiting for the root rotation to converge')
+    .option('-q, --quiet', 'suppress progress output')
     .action(async (flags: CaFlags) => {
       if (!flags.rotate && (flags.certExpiry !== undefined || flags.detach || flags.quiet))
         throw new UsageError('--cert-expiry, --detach and --quiet need --rotate');

@@ -103,11 +103,7 @@ export function makeProgram(): Command {
       '--audit-log <target>',
       'also write the audit log of this daemon to /PATH, syslog, syslog+udp://HOST:PORT or syslog+tcp://HOST:PORT',
     )
-    .option(
-      '--config-file <path>',
-      'JSON configuration file; its keys are flag names without --',
-      defaultSettingsPath,
-    )
+    .option('--config-file <path>', 'JSON configuration file with flag names as keys', defaultSettingsPath)
     .option('--check-config', 'validate the configuration and exit')
     .allowExcessArguments(false)
     .showHelpAfterError('Run "shoald --help" for more information.')

@@ -77,7 +77,7 @@ function managerFindings(nodes: readonly ExaminedNode[]): Finding[] {
   const enough = Math.floor((managers.length - 1) / 2);
   if (managers.length === 1) {
     if (nodes.length < 3) return [];
-    const what = 'there is one manager: when it is lost, the cluster can no longer be changed';
+    const what = 'there is one manager: if it fails, the cluster can no longer be changed';
     const names = spare.slice(0, 2).map(nameOf);
     const remedy =
       names.length === 2
@@ -135,14 +135,14 @@ function nodeFindings(node: ExaminedNode, isMeasured: boolean): Finding[] {
   if (Status.State === 'down') {
     add(
       `it is down${Status.Message ? `: ${Status.Message}` : ''}`,
-      `on ${where}: systemctl start ${isOurs(node) ? 'shoald' : 'docker'}\nif it runs: check its clock, and let it reach the managers’ port (2377/tcp by default)\nif it is gone: ${ManagerStatus ? `shoal node demote ${where} && ` : ''}shoal node rm ${where}`,
+      `on ${where}: systemctl start ${isOurs(node) ? 'shoald' : 'docker'}\nif it is running: check its clock, and let it reach the managers’ port (2377/tcp by default)\nif it is gone: ${ManagerStatus ? `shoal node demote ${where} && ` : ''}shoal node rm ${where}`,
     );
     return findings;
   }
   if (ManagerStatus && ManagerStatus.Reachability !== 'reachable') {
     add(
       ManagerStatus.Problem ?? 'the other managers can’t reach it',
-      `let 2377/tcp through between managers, and see the log of shoald on ${nameOf(node)}`,
+      `allow 2377/tcp between managers, and see the log of shoald on ${nameOf(node)}`,
     );
   }
   if (ClockAheadMs !== undefined && !isMeasured) {
@@ -157,7 +157,7 @@ function nodeFindings(node: ExaminedNode, isMeasured: boolean): Finding[] {
   if (!isMeasured) add(labels[engineDiskLabel], `on ${where}: docker system df`);
   if (isOutdated(Description.Engine.EngineVersion)) {
     add(
-      `its Docker Engine is ${Description.Engine.EngineVersion}; the oldest that works is ${oldestEngine.join('.')}`,
+      `its Docker Engine is ${Description.Engine.EngineVersion}; the oldest supported version is ${oldestEngine.join('.')}`,
       `shoal node update --availability drain ${where}\non ${where}: apt-get install --only-upgrade docker-ce (or docker.io)\nshoal node update --availability ${node.Spec.Availability} ${where}`,
     );
   }

@@ -237,9 +237,7 @@ function rollbackOf(service: Service): ServiceProgress['rollback'] {
 function failureOf(service: Service): string | undefined {
   const status = service.UpdateStatus;
   if (status?.State === 'paused') {
-    const back = service.PreviousSpec
-      ? `\nTo roll back, run: shoal service rollback ${service.Spec.Name}`
-      : '';
+    const back = service.PreviousSpec ? `\nTo undo, run: shoal service rollback ${service.Spec.Name}` : '';
     return `service update paused: ${status.Message}${back}`;
   }
   if (status?.State === 'rollback_paused') return `service rollback paused: ${status.Message}`;

@@ -14,9 +14,7 @@ export interface InspectFlags {
 /** Adds -f/--format, and --pretty for objects that have a readable form. */
 export function inspectOptions(command: Command, withPretty: boolean): Command {
   command.option('-f, --format <format>', 'output format: json, or a Go template such as "{{.Spec.Name}}"');
-  return withPretty
-    ? command.option('--pretty', 'print the information in a human-friendly format')
-    : command;
+  return withPretty ? command.option('--pretty', 'print in a human-friendly format') : command;
 }
 
 /** Objects of one kind for `inspect`. */

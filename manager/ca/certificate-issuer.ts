@@ -107,7 +107,7 @@ export class CertificateIssuer {
     if (this.#member(callerId).Spec.Role !== 'manager') {
       throw new ShoalError(
         'permission-denied',
-        `node ${callerId} is no manager any more: it may not have the unlock key`,
+        `node ${callerId} is no longer a manager, so it may not get the unlock key`,
       );
     }
     const cluster = this.#cluster();

@@ -158,7 +158,7 @@ async function requestJoin(
   }
   throw new ShoalError(
     'unavailable',
-    `no manager took this node into the managers' group within ${joinTimeoutMs / 1000} s; the last error: ${messageOf(last)}`,
+    `this node was not added as a manager within ${joinTimeoutMs / 1000} s; the last error: ${messageOf(last)}`,
   );
 }
 
@@ -166,6 +166,6 @@ async function requestJoin(
 function dockerManagerError(address: string, nodeId: NodeId): ShoalError {
   return new ShoalError(
     'not-supported',
-    `the manager at ${address} is a Docker Engine, and shoald can't manage a Docker Swarm with it, only work in it: join with the worker token (docker swarm join-token worker), and remove there what this attempt left (docker node rm ${nodeId}); a node that was promoted there is to be demoted (docker node demote ${nodeId})`,
+    `the manager at ${address} is a Docker Engine, and shoald can join a Docker Swarm only as a worker: join with the worker token (docker swarm join-token worker), and remove the node that this attempt created (docker node rm ${nodeId}); if the node was promoted there, demote it (docker node demote ${nodeId})`,
   );
 }

@@ -69,14 +69,14 @@ export function notAppliedYet(index: number, cause: unknown): ShoalError {
 
 /** For requests that were under way when the member stopped for `cause`: their changes may have been appended. */
 export function withUnknownOutcome(cause: ShoalError): ShoalError {
-  return new ShoalError(cause.code, `${cause.message}; whether a change under way was made is unknown`, {
+  return new ShoalError(cause.code, `${cause.message}; it is unknown whether a pending change was made`, {
     cause,
     details: { ...cause.details, outcome: 'unknown' },
   });
 }
 
 export function noTransferTarget(): ShoalError {
-  return new ShoalError('failed-precondition', 'no other manager is reachable that could lead the cluster');
+  return new ShoalError('failed-precondition', 'no other reachable manager can become the leader');
 }
 
 /** For a manager that supports none of this one's protocol versions. It reads `details` with releaseOf. */

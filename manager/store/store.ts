@@ -246,7 +246,7 @@ function addPart(into: RestoredTables, part: SnapshotPart): void {
   try {
     addPartUnchecked(into, part);
   } catch (cause) {
-    throw new ShoalError('corrupted', `the snapshot does not fit together: ${messageOf(cause)}`, { cause });
+    throw new ShoalError('corrupted', `the snapshot is inconsistent: ${messageOf(cause)}`, { cause });
   }
 }
 

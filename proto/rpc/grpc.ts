@@ -221,7 +221,7 @@ export function createRpcServer(options: RpcServerOptions): RpcServer {
         server.bindAsync(address, credentials, (error, port) => {
           if (error !== null) {
             const reason = /EADDRINUSE/.test(error.message)
-              ? 'another process uses this port; end it, or choose another address with --listen-addr'
+              ? 'another process uses this port; stop that process, or choose another address with --listen-addr'
               : error.message;
             reject(new ShoalError('unavailable', `cannot listen on ${address}: ${reason}`));
             return;

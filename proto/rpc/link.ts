@@ -198,8 +198,7 @@ export class SocketLink implements Link {
     if (silentMs > (timeMs + timeoutMs) * (timeoutFactor?.() ?? 1) && !hasEnded) {
       const receivedAtMs = this.#receivedAtMs;
       this.#timer = clock.after(readMs, () => {
-        if (this.#receivedAtMs === receivedAtMs)
-          this.#fail(`nothing received for ${Math.round(silentMs)} ms`);
+        if (this.#receivedAtMs === receivedAtMs) this.#fail(`no data for ${Math.round(silentMs)} ms`);
         else this.#checkSilence();
       });
       return;

@@ -119,7 +119,7 @@ describe('callers on the cluster’s port', function () {
     await refused(
       channel.call('Membership', 'Join', { address: seat.address }),
       'permission-denied',
-      /is a worker now/,
+      /is now a worker/,
     );
     const { term } = manager.raft.status();
     for (const [from, words] of [

@@ -187,7 +187,7 @@ export function proxyProblems(
     return [
       ...udp.map(({ publishedPort }) => ({
         serviceId: service.id,
-        message: `port ${publishedPort}/udp is not answered: this node answers published ports by a TCP proxy`,
+        message: `port ${publishedPort}/udp is not served: this node serves published ports through a TCP proxy`,
       })),
       ...(isUnreachable ? [{ serviceId: service.id, message: whyUnreachable(service) }] : []),
     ];
@@ -196,8 +196,8 @@ export function proxyProblems(
 
 function whyUnreachable(service: DesiredService): string {
   return sendsProxyHeader(service) && service.endpoints.some((one) => serves(one) && hasMesh(one))
-    ? `its published ports are not answered: its tasks are on nodes with a routing mesh, which would tell them this node’s address as the client’s (${ingressOption}=proxy-protocol); ask a node with a mesh`
-    : 'its tasks are out of reach of this node’s TCP proxy: the ingress network is encrypted, or their nodes do not answer the port either';
+    ? `its published ports are not served: its tasks are on nodes with a routing mesh, which would report this node’s address as the client address (${ingressOption}=proxy-protocol); connect to a node with a routing mesh`
+    : 'this node’s TCP proxy cannot reach its tasks: the ingress network is encrypted, or their nodes do not answer the port either';
 }
 
 /**
@@ -215,7 +215,7 @@ export function meshProblems({ services }: Pick<DesiredDataPlane, 'services'>): 
       !endpoints.some(hasMesh);
     if (!isUnreachable) return [];
     const message =
-      'its published ports are not answered: all of its tasks are on nodes with a TCP proxy in place of a routing mesh; "service update --force" brings them here';
+      'its published ports are not served: all of its tasks are on nodes with a TCP proxy in place of a routing mesh; "service update --force" moves them here';
     return [{ serviceId: service.id, message }];
   });
 }

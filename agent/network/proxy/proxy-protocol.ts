@@ -44,11 +44,11 @@ export function proxyProtocolHeader(source: Side, destination: Side): Uint8Array
 function addressOf({ address }: Side): Address {
   // The zone names an interface of this host and means nothing to others.
   const parsed = parseUnmapped(address.replace(/%.*$/, ''));
-  if (parsed === undefined) throw new RangeError(`"${address}" is no IP address`);
+  if (parsed === undefined) throw new RangeError(`"${address}" is not an IP address`);
   return parsed;
 }
 
 function portBytes({ port }: Side): [number, number] {
-  if (!Number.isInteger(port) || port < 0 || port > 65_535) throw new RangeError(`${port} is no port`);
+  if (!Number.isInteger(port) || port < 0 || port > 65_535) throw new RangeError(`${port} is not a port`);
   return [port >> 8, port & 0xff];
 }

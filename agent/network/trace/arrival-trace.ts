@@ -42,7 +42,7 @@ function arrivalStep({ fromNodeId, networkId }: Arrival, context: TraceContext):
   if (network === undefined) return broken('this node has not received the network from the managers yet');
   const bridge = bridgeName(network);
   if (!actual.bridges.has(bridge))
-    return broken(`the bridge ${bridge} of network ${network.name} is not there`);
+    return broken(`the bridge ${bridge} of network ${network.name} is missing`);
   if (fromNodeId === options.nodeId)
     return { text: `on bridge ${bridge} of network ${network.name}`, breaks: false };
   // Replies take the same way back, so without it there is no connection.
@@ -69,7 +69,8 @@ function arrivalStep({ fromNodeId, networkId }: Arrival, context: TraceContext):
 
 /** Whether a program of the task accepts it. */
 function listenerStep({ address, port, protocol, files }: Arrival): Step {
-  if (files === undefined) return { text: 'whether a program listens there can’t be seen', breaks: false };
+  if (files === undefined)
+    return { text: 'cannot check whether a program is listening there', breaks: false };
   if (!hasAddress(files, address))
     return { text: `the task’s container does not have the address ${address}`, breaks: true };
   const all = listeners(files, protocol);
@@ -78,7 +79,7 @@ function listenerStep({ address, port, protocol, files }: Arrival): Step {
     return { text: `a program of the task listens on ${portName}`, breaks: false };
   }
   if (all.some((one) => one.port === port && loopback.test(one.address))) {
-    return { text: `a program of the task listens on ${portName} for 127.0.0.1 alone`, breaks: true };
+    return { text: `a program of the task listens on ${portName} on 127.0.0.1 only`, breaks: true };
   }
   const others = new Set(
     all.filter(({ address: own }) => accepts(own, address)).map((one) => `${one.port}/${protocol}`),

@@ -48,10 +48,10 @@ export function traceFromOutside(connection: PublishedConnection, context: Trace
   const service = context.desired.services.find(({ ports }) =>
     ports.some((one) => one.publishedPort === port && one.protocol === protocol),
   );
-  if (service === undefined) return broken(`no rule of this node is for port ${port}/${protocol}`);
+  if (service === undefined) return broken(`this node has no rule for port ${port}/${protocol}`);
   const bridge = bridgeName(network);
   if (!context.actual.bridges.has(bridge)) {
-    return broken(`the bridge ${bridge} of network ${network.name} is not there`);
+    return broken(`the bridge ${bridge} of network ${network.name} is missing`);
   }
   const known = passingStep(
     `service ${service.name} publishes port ${port}/${protocol}${isForOwnTasks(service) ? ', on nodes that run a task of it' : ''}`,
@@ -109,13 +109,11 @@ function throughProxy(
   const listening = context.proxied.get(port);
   if (listening === undefined) return broken(`the TCP proxy of shoald does not listen on port ${port}/tcp`);
   if (wantsIpv6 && listening.host !== bothFamilies) {
-    return broken(
-      `the TCP proxy of shoald listens on port ${port}/tcp over IPv4 alone: the host has no IPv6`,
-    );
+    return broken(`the TCP proxy of shoald listens on port ${port}/tcp over IPv4 only: the host has no IPv6`);
   }
   if (listening.targets.length === 0) {
     return broken(
-      `service ${service.name} has no healthy task: the TCP proxy of shoald takes the connection and resets it`,
+      `service ${service.name} has no healthy task: the TCP proxy of shoald accepts the connection and resets it`,
     );
   }
   const targets = listening.targets.map((target) => proxyTargetOf(target, service, network, context));
@@ -140,9 +138,9 @@ function proxyTargetOf(
   const isOnNetwork = endpoint.addresses[network.id]?.includes(address) === true;
   const toNode = isOnNetwork
     ? stepsToNode(endpoint, network, context)
-    : [passingStep(`to port ${port}/tcp of ${endpoint.hostname} (${address}), whose engine passes it on`)];
+    : [passingStep(`to port ${port}/tcp of ${endpoint.hostname} (${address}), whose engine forwards it`)];
   const visibleAddress = passingStep(
-    'a PROXY protocol header (version 2) tells the task the address of the client; the connection itself is this node’s',
+    'a PROXY protocol header (version 2) tells the task the address of the client; the connection itself comes from this node',
   );
   const steps = toNode.some(({ breaks }) => breaks) ? toNode : [...toNode, visibleAddress];
   return { address, networkId: network.id, taskId, name: endpoint.name, nodeId: endpoint.nodeId, steps };
@@ -163,7 +161,7 @@ function ruleDestinations(
     );
   }
   if (wantsIpv6 && !network.subnets.some(isIpv6)) {
-    return broken(`network ${network.name} has no IPv6: published ports answer over IPv4 alone`);
+    return broken(`network ${network.name} has no IPv6: published ports answer over IPv4 only`);
   }
   const key = keyOf({ port, protocol });
   const chain = /^goto (\S+)$/.exec(table?.collections.get('shoal_ports')?.elements.get(key) ?? '')?.[1];
@@ -175,7 +173,7 @@ function ruleDestinations(
         (nodeId === options.nodeId || !isForOwnTasks(service)),
     );
     if (isServed || table?.collections.get('shoal_published')?.elements.has(key) !== true) {
-      return broken(`no rule in the kernel sends port ${port}/${protocol} on`);
+      return broken(`no rule in the kernel forwards port ${port}/${protocol}`);
     }
     const elsewhere =
       isForOwnTasks(service) &&
@@ -190,7 +188,7 @@ function ruleDestinations(
   );
   const destinations = destinationsOf(ofFamily).map(withoutPort);
   if (destinations.length === 0) {
-    return broken(`chain ${chain} of table inet shoal sends nothing on over ${wantsIpv6 ? 'IPv6' : 'IPv4'}`);
+    return broken(`chain ${chain} of table inet shoal forwards nothing over ${wantsIpv6 ? 'IPv6' : 'IPv4'}`);
   }
   return { steps: [passingStep(sentOnTo(destinations, ofFamily, chain))], destinations };
 }
@@ -214,7 +212,7 @@ function targetOf(address: string, network: DesiredNetwork, context: TraceContex
   const visibleAddress = passingStep(
     locals?.has(address)
       ? 'the task sees the address of the client'
-      : 'the task sees the address of this node in place of the client’s',
+      : 'the task sees the address of this node instead of the client’s',
   );
   const steps = toNode.some(({ breaks }) => breaks) ? toNode : [...toNode, visibleAddress];
   return { address, networkId: network.id, taskId, name, nodeId, steps };

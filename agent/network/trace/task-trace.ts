@@ -170,7 +170,7 @@ function pathTo(found: Found, connection: Connection, context: TraceContext): Tr
   if (!context.actual.bridges.has(bridge)) {
     return {
       address,
-      steps: [brokenStep(`the bridge ${bridge} of network ${network.name} is not there`)],
+      steps: [brokenStep(`the bridge ${bridge} of network ${network.name} is missing`)],
       targets: [],
     };
   }
@@ -222,7 +222,7 @@ function destinationsFor(
   if (chain === undefined) {
     return broken(
       serves
-        ? `no rule in the kernel sends ${address} on`
+        ? `no rule in the kernel forwards ${address}`
         : `service ${serviceName} has no healthy task on network ${network.name}: the connection is refused`,
     );
   }
@@ -237,7 +237,7 @@ export function sentOnTo(destinations: readonly string[], rules: readonly string
   const isByLot = rules.some((rule) => rule.includes('numgen random'));
   const turns = isByLot ? 'in proportion to their weights' : 'to each in turn';
   const destination = destinations.length === 1 ? 'a task' : `${destinations.length} tasks, ${turns}`;
-  return `nftables sends it on to ${destination} (chain ${chain})`;
+  return `nftables forwards it to ${destination} (chain ${chain})`;
 }
 
 /**
@@ -295,11 +295,11 @@ function stepsToward(
   ) {
     return [
       brokenStep(
-        'it is the asking task itself, and no rule gives its packets another source: it would drop them',
+        'it is the source task itself, and no rule rewrites the source address, so the task would drop the packets',
       ),
     ];
   }
-  if (isSelf) return [passingStep('it is the asking task itself')];
+  if (isSelf) return [passingStep('it is the source task itself')];
   if (isDirect && !elements('shoal_same')?.has(`"${bridge}" . "${bridge}"`)) {
     return [brokenStep(`no rule lets packets pass on bridge ${bridge}`)];
   }
@@ -329,9 +329,9 @@ export function stepToPeer(
     return brokenStep(`network ${network.name} is encrypted, and this node can't encrypt`);
   }
   const vxlan = actual.links.vxlans.get(name);
-  if (vxlan === undefined) return brokenStep(`the interface ${name} to other hosts is not there`);
+  if (vxlan === undefined) return brokenStep(`the interface ${name} to other hosts is missing`);
   if (vxlan.bridge !== bridgeName(network)) {
-    return brokenStep(`the interface ${name} is down, or no port of bridge ${bridgeName(network)}`);
+    return brokenStep(`the interface ${name} is down, or is not attached to bridge ${bridgeName(network)}`);
   }
   const peer = network.peers.find((one) => one.nodeId === nodeId);
   if (peer === undefined)

@@ -55,9 +55,7 @@ export function addUserCommands(program: Command, context: Context): void {
     .addOption(roleOption())
     .option('--stack-add <name>', 'add a stack; a user who had all stacks then has only this stack', collect)
     .option('--stack-rm <name>', 'remove a stack', collect)
-    .addOption(
-      new Option('--all-stacks', 'give the user access to all stacks').conflicts(['stackAdd', 'stackRm']),
-    )
+    .addOption(new Option('--all-stacks', 'allow all stacks').conflicts(['stackAdd', 'stackRm']))
     .option('--grant-add <grant>', grantHelp, collect)
     .option('--grant-rm <grant>', 'remove a grant', collect)
     .action((name: string, flags: UpdateFlags) => update(context, name, flags));

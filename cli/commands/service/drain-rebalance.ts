@@ -22,10 +22,10 @@ interface DrainFlags {
 export function addDrain(node: Command, context: Context): void {
   node
     .command('drain')
-    .description('move all tasks off a node, in the order and pace of each service’s updates')
+    .description('move all tasks off a node, following each service’s update settings')
     .argument('<node>')
-    .option('-w, --wait', 'wait until none is left, and print what is left and why')
-    .option('--now', 'stop all at once, without waiting for their replacements')
+    .option('-w, --wait', 'wait until all tasks have moved, and show why any remain')
+    .option('--now', 'stop all tasks at once, without waiting for their replacements')
     .action(async (name: string, flags: DrainFlags) => {
       const client = context.client();
       const id = await retryOnConflict(async () => {
@@ -84,9 +84,9 @@ interface AnsweredMove {
 export function addRebalance(service: Command, context: Context): void {
   service
     .command('rebalance')
-    .description('move tasks to nodes with less load')
+    .description('move tasks to less loaded nodes')
     .argument('<service>')
-    .option('--dry-run', 'only print the moves')
+    .option('--dry-run', 'show the moves without making them')
     .action(async (name: string, flags: { dryRun?: boolean }) => {
       const path = `/services/${encodeURIComponent(name)}/rebalance`;
       const query = flags.dryRun ? { 'dry-run': 'true' } : {};

@@ -22,10 +22,7 @@ function numberOf({ Number: number, IsKept }: HistoryEntry): string {
 export function addHistory(noun: Command, context: Context, path: 'services' | 'stacks'): void {
   const what = path === 'services' ? 'service' : 'stack';
   listOptions(
-    noun
-      .command('history')
-      .description(`list the changes of a ${what}: when, by whom and what`)
-      .argument(`<${what}>`),
+    noun.command('history').description(`show the change history of a ${what}`).argument(`<${what}>`),
   ).action(async (name: string, flags: ListOptions) => {
     const entries = await context
       .client()

@@ -26,17 +26,17 @@ interface LogFlags {
 export function addLogs(service: Command, context: Context): void {
   service
     .command('logs')
-    .description('print the logs of a service or task')
+    .description('fetch the logs of a service or task')
     .argument('<service|task>')
-    .option('-f, --follow', 'print new lines as they arrive')
-    .option('-n, --tail <lines>', 'only the last lines of each task', 'all')
-    .option('--since <time>', 'only lines after a time, or of the last duration (e.g. 10m)')
-    .option('-t, --timestamps', 'print the time of each line')
-    .option('--raw', 'print the lines only')
-    .option('--details', 'print the attributes that the log driver adds to each line')
-    .option('--no-trunc', 'do not shorten ids')
-    .option('--no-resolve', 'print ids instead of names')
-    .option('--no-task-ids', 'leave task ids out')
+    .option('-f, --follow', 'follow log output')
+    .option('-n, --tail <lines>', 'number of lines to show from the end of each task’s logs', 'all')
+    .option('--since <time>', 'show logs since a timestamp or relative time (e.g. 10m)')
+    .option('-t, --timestamps', 'show timestamps')
+    .option('--raw', 'do not neatly format logs')
+    .option('--details', 'show extra details provided to logs')
+    .option('--no-trunc', 'do not truncate output')
+    .option('--no-resolve', 'do not map IDs to names')
+    .option('--no-task-ids', 'do not include task IDs in output')
     .action(async (name: string, flags: LogFlags) => {
       checkTail(flags.tail);
       await printLogs(name, flags, context);

@@ -25,8 +25,8 @@ export function printWarnings(warnings: readonly string[] | null | undefined): v
 /** Adds -d/--detach and -q/--quiet, which every command that waits has. */
 export function waitOptions(command: Command): Command {
   return command
-    .option('-d, --detach', 'do not wait until the service has converged')
-    .option('-q, --quiet', 'do not show progress');
+    .option('-d, --detach', 'exit immediately instead of waiting for the service to converge')
+    .option('-q, --quiet', 'suppress progress output');
 }
 
 /** Waits until the service has converged, unless --detach was given. */

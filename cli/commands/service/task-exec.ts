@@ -26,26 +26,23 @@ interface ExecFlags {
 export function addTaskExec(task: Command, context: Context): void {
   task
     .command('exec')
-    .description('run a command in a running task, wherever it runs')
-    .argument('<task>', 'its id, or its name such as web.3')
+    .description('execute a command in a running task on any node')
+    .argument('<task>', 'task ID or name, such as web.3')
     .argument('<command...>')
     .passThroughOptions()
-    .option('-d, --detach', 'leave the command running in the background')
-    .option('--detach-keys <keys>', 'keys that detach from the terminal (default ctrl-p,ctrl-q)', '')
+    .option('-d, --detach', 'run the command in the background')
+    .option('--detach-keys <keys>', 'key sequence for detaching (default ctrl-p,ctrl-q)', '')
     .option(
       '-e, --env <variable>',
       'environment variable: NAME=VALUE, or NAME to take its value from this shell',
       collect,
     )
-    .option('--env-file <file>', 'file of environment variables', collect)
+    .option('--env-file <file>', 'read in a file of environment variables', collect)
     .option('-i, --interactive', 'keep standard input open')
-    .option(
-      '--privileged',
-      'with all privileges, if the cluster allows that (swarm update --allow-privileges)',
-    )
-    .option('-t, --tty', 'with a terminal')
-    .option('-u, --user <user>', 'user that runs it: NAME|UID[:GROUP|GID]', '')
-    .option('-w, --workdir <folder>', 'working directory', '')
+    .option('--privileged', 'give extended privileges to the command (see swarm update --allow-privileges)')
+    .option('-t, --tty', 'allocate a pseudo-TTY')
+    .option('-u, --user <user>', 'username or UID (format: NAME|UID[:GROUP|GID])', '')
+    .option('-w, --workdir <folder>', 'working directory inside the container', '')
     .action(async (name: string, words: string[], flags: ExecFlags) => {
       if (flags.tty && flags.interactive && !flags.detach && !process.stdin.isTTY)
         throw new UsageError('the input device is not a TTY');

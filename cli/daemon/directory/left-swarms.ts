@@ -58,7 +58,7 @@ export async function bringBack(dataDir: string, name: string): Promise<void> {
     const kept = names.length === 0 ? 'nothing' : names.join(', ');
     throw new ShoalError(
       'not-found',
-      `there is no state ${name === '' ? 'of a swarm' : `"${name}"`} to return to: ${dirOf(dataDir)} keeps what this node left by force in the last 7 days, which is ${kept}`,
+      `there is no state ${name === '' ? 'of a swarm' : `"${name}"`} to return to: ${dirOf(dataDir)} keeps the state from forced leaves for 7 days, and contains ${kept}`,
     );
   }
   const path = join(dirOf(dataDir), found);

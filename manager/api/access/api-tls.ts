@@ -97,7 +97,7 @@ export class ApiTls {
     const Reason =
       unit === userUnit
         ? user
-        : `this is the certificate of ${whose}, and the API needs that of a user. ${remedy}`;
+        : `this is the certificate of ${whose}, but the API needs a user certificate. ${remedy}`;
     // Anyone can make a certificate with any name, so only those of the cluster are recorded.
     if (leadsToRoots(certificate.toString(), store.cluster()?.TLSInfo.TrustRoot ?? '')) {
       this.#trail.add({ User: name, Address: address, Request: 'connect' }, { Result: 'refused', Reason });

@@ -38,7 +38,7 @@ const renewRequest = z.strictObject({
   Expiry: z
     .number()
     .min(1e9, 'at least 1s is needed')
-    .max(10 * yearNs, 'at most 10 years are possible')
+    .max(10 * yearNs, 'the maximum is 10 years')
     .default(yearNs),
   Endpoint: z
     .string()
@@ -48,7 +48,10 @@ const renewRequest = z.strictObject({
 const createRequest = z.strictObject({
   Name: z
     .string()
-    .regex(/^[a-zA-Z0-9][\w.@-]{0,63}$/, 'up to 64 letters, digits and . _ @ -, the first a letter or digit'),
+    .regex(
+      /^[a-zA-Z0-9][\w.@-]{0,63}$/,
+      'use up to 64 letters, digits and . _ @ -, starting with a letter or digit',
+    ),
   ...rightsRequest.shape,
   ...renewRequest.shape,
 });
@@ -103,7 +106,7 @@ function checkedRights({ Role, Stacks, Grants }: Omit<Caller, 'Name'>): Omit<Cal
   const unknown = Grants.find((grant) => !isGrant(grant));
   if (unknown !== undefined) {
     const all = [...hostGrants, ...sharedKinds.map((kind) => `${kind}:NAME`)];
-    throw invalid(`there is no grant ${JSON.stringify(unknown)}; there are ${all.join(', ')}`);
+    throw invalid(`there is no grant ${JSON.stringify(unknown)}; valid grants are ${all.join(', ')}`);
   }
   if (Role === 'admin' && Stacks.length > 0)
     throw invalid("an admin can't be limited to stacks: give no stacks, or the role deploy");

@@ -108,7 +108,7 @@ function refusalOfName(view: View, caller: Caller, kind: Kind, name: string): st
   const stack = holder ? stackOf(view, kind, holder) : stackOfName(view, name);
   if (hasStack(caller, stack)) return undefined;
   if (holder || stack !== undefined) return outsideOfStacks(caller, `the name of ${kind} ${name}`, stack);
-  return `user ${caller.Name} may only create objects whose names begin with that of their stack: call ${kind} ${name} ${caller.Stacks[0]}_${name}`;
+  return `user ${caller.Name} may only create objects whose names begin with the name of their stack: call ${kind} ${name} ${caller.Stacks[0]}_${name}`;
 }
 
 function refusalOfService(view: View, caller: Caller, spec: ServiceSpec): string | undefined {

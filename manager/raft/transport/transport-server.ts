@@ -158,7 +158,7 @@ function requireSender(
 function notMember(nodeId: string): ShoalError {
   return new ShoalError(
     'permission-denied',
-    `node ${nodeId} is not one of the cluster's managers (any more), whatever its certificate says`,
+    `node ${nodeId} is not one of the cluster's managers (any more), although it has a manager certificate`,
   );
 }
 
@@ -266,10 +266,7 @@ function announcementOf(chunk: SnapshotChunk__Output): {
   const message = frame.kind === 'messages' ? frame.messages[0] : undefined;
   const totalBytes = Number(chunk.total_bytes ?? 0);
   if (message?.type !== 'MsgSnap' || !(totalBytes <= maxSnapshotBytes)) {
-    throw new ShoalError(
-      'invalid-argument',
-      'the first chunk does not announce a snapshot of a fitting size',
-    );
+    throw new ShoalError('invalid-argument', 'the first chunk does not announce a snapshot of a valid size');
   }
   return { message, assembly: new ChunkAssembly(totalBytes) };
 }

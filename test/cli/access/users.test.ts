@@ -219,7 +219,10 @@ describe('cli: users', function () {
     const rows: [string, RegExp][] = [
       [`create ci --role view -o ${path('x')}`, /already exists.*shoal user renew ci/],
       [`create x --role admin --stack shop -o ${path('x')}`, /an admin can't be limited/],
-      [`create x --role deploy --grant root -o ${path('x')}`, /no grant "root"; there are bind-mounts/],
+      [
+        `create x --role deploy --grant root -o ${path('x')}`,
+        /no grant "root"; valid grants are bind-mounts/,
+      ],
       [`renew ci -o ${path('ci.tar')}`, /already exists/],
       ['update ci --stack-rm shop', /would have access to all/],
     ];

@@ -26,7 +26,7 @@ describe('an unexpected error in shoald', function () {
           { env: { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(fault)}` } },
         );
         assert.equal(status, 1);
-        assert.match(stderr, /shoald stops because of an unexpected error: planted fault/);
+        assert.match(stderr, /shoald is exiting because of an unexpected error: planted fault/);
       } finally {
         rmSync(folder, { recursive: true, force: true });
       }

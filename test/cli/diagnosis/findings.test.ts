@@ -126,7 +126,7 @@ describe('shoal doctor', () => {
             Engine: { ...one.Description.Engine, EngineVersion: '19.03.15' },
           },
         }),
-        /Docker Engine is 19\.03\.15; the oldest that works is 20\.10 → .* drain w1/,
+        /Docker Engine is 19\.03\.15; the oldest supported version is 20\.10 → .* drain w1/,
       ],
     ];
     for (const [change, expected] of faults) {
@@ -172,7 +172,7 @@ describe('shoal doctor', () => {
     const lost: Change = (one) => ({ ...one, ManagerStatus: { Reachability: 'unreachable', Addr: '' } });
     assert.match(
       told([...managers(2), node('m3', 'manager', lost)])[0]!,
-      /^m3: .*can’t reach it → let 2377\/tcp/,
+      /^m3: .*can’t reach it → allow 2377\/tcp/,
     );
     const paused = {
       Spec: { Name: 'web' },

@@ -191,7 +191,7 @@ describe('lab: shoal doctor', function () {
     await h2.exec('fallocate', '-l', '67M', `${engineDirectory(h2)}/ballast`);
     await finds([/^h2: the disk of .*docker is \d\d % full.*shoal swarm update --cleanup-after/s]);
     const { stdout, stderr } = await h3.shoal('doctor', '--fix');
-    assert.match(stderr, /h2: unused images without a tag removed: 1$/m);
+    assert.match(stderr, /h2: unused untagged images removed: 1$/m);
     assert.match(stdout, /^nothing found on 3 nodes/);
     await h2.engine('image', 'inspect', needed, 'tagged:1');
   });

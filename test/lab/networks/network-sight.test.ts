@@ -236,7 +236,7 @@ describe('lab: visibility of networks', () => {
     const vxlan = `vx${/vxlanid_list":"(\d+)/.exec(front)?.[1]}`;
     assert.ok(links.split('\n').includes(vxlan), links);
     await second.whileRepeating(`ip link delete ${vxlan}`, async () => {
-      const gone = Array(2).fill(`h2: the interface ${vxlan} to other hosts is not there`);
+      const gone = Array(2).fill(`h2: the interface ${vxlan} to other hosts is missing`);
       await waitFor('two ways to break', boundMs, async () => {
         const { Outcome, ...seen } = await trace('web:80');
         return Outcome === 'partly' && isDeepStrictEqual(breaksOf({ Outcome, ...seen }), gone);

@@ -229,7 +229,7 @@ describe('lab: how services are reached', () => {
       await waitFor('the rule to be missed', boundMs, async () => {
         const broken = await trace('h3:8000');
         const last = wordsOf(broken).at(-1) ?? '';
-        return broken.Outcome === 'broken' && /^no rule in the kernel sends port 8000\/tcp on$/.test(last);
+        return broken.Outcome === 'broken' && /^no rule in the kernel forwards port 8000\/tcp$/.test(last);
       });
       await waitFor('a trace that says so, and fails', boundMs, () =>
         first.shoal('network', 'trace', 'h3:8000').then(

@@ -455,10 +455,7 @@ const cases: readonly Case[] = [
         () => '',
         (error: Error) => error.message,
       );
-      assert.match(
-        words,
-        /is a Docker Engine, and shoald can't manage a Docker Swarm with it, only work in it/,
-      );
+      assert.match(words, /is a Docker Engine, and shoald can join a Docker Swarm only as a worker/);
       assert.equal((await swarmOf(at.worker)).LocalNodeState, 'inactive');
       const left = /docker node rm (\w+)/.exec(words)?.[1] ?? '';
       await at.ask('node', 'rm', left);

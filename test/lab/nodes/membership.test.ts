@@ -168,7 +168,7 @@ describe('lab: nodes that join, leave and change their roles', () => {
       await assert.rejects(h1.shoal('node', 'promote', 'h4', 'h3', '--demote', 'h2'), /name one node/);
       const before = await Promise.all(lab.hosts.map(containerFingerprint));
       const { stdout } = await h1.shoal('node', 'promote', 'h4', '--demote', 'h3');
-      assert.match(stdout, /Node h4 takes the place of manager h3 as soon as it has caught up/);
+      assert.match(stdout, /Node h4 will replace manager h3 as soon as it has caught up/);
       await becomes(h4, 'manager');
       await becomes(h3, 'worker');
       await managersAre(h4, h1, h2, h4);

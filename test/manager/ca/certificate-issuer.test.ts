@@ -319,7 +319,7 @@ describe('certificate service', () => {
       await wish('manager');
       const promoted = await enrol('', { identity });
       await wish('worker');
-      await refusal(ask(promoted), 'permission-denied', /is no manager any more/);
+      await refusal(ask(promoted), 'permission-denied', /is no longer a manager/);
     });
 
     it('waits with the status until the certificate is issued', async () => {

@@ -144,7 +144,7 @@ describe('one manager alone', () => {
     await fails(
       cluster.propose(1, 'x'.repeat(500)),
       'disk-full',
-      /no space left.*whether a change under way was made is unknown/,
+      /no space left.*it is unknown whether a pending change was made/,
     );
     await fails(cluster.propose(1, 'refused at once'), 'disk-full', /no space left/);
     assert.equal(cluster.node(1).status().role, 'follower');

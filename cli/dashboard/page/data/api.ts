@@ -13,9 +13,7 @@ export function urlOf(path: string): string {
 /** Rejects with the daemon's error. */
 export async function open(path: string, init: RequestInit = {}): Promise<Response> {
   const response = await fetch(urlOf(path), init).catch(() => {
-    throw new Error(
-      `${location.host} does not answer. Does the program that serves the dashboard still run?`,
-    );
+    throw new Error(`${location.host} does not answer. Is the dashboard server still running?`);
   });
   if (response.ok) return response;
   throw errorOfResponse(response.status, response.headers.get(errorCodeHeader), await response.text());

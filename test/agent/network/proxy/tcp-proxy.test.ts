@@ -287,9 +287,9 @@ describe('published ports on nodes without a routing mesh', () => {
     const words = (list: readonly { message: string }[]) => list.map(({ message }) => message).join('; ');
     assert.match(
       words(proxyProblems(web({ ports: [udp], endpoints: [own] }), here)),
-      /^port 5353\/udp is not answered/,
+      /^port 5353\/udp is not served/,
     );
-    assert.match(words(proxyProblems(web({ endpoints: [unreached] }), here)), /out of reach/);
+    assert.match(words(proxyProblems(web({ endpoints: [unreached] }), here)), /cannot reach its tasks/);
     assert.deepEqual(proxyProblems(web({ endpoints: [unreached, own] }), here), []);
     assert.deepEqual(proxyProblems(web({ endpoints: [] }), here), []);
     assert.match(words(meshProblems(web({ endpoints: [own] }))), /TCP proxy in place of a routing mesh/);
@@ -315,7 +315,7 @@ describe('published ports on nodes without a routing mesh', () => {
       const words = proxyProblems(told({ ports: [tcp], endpoints: [onMesh] }), here);
       assert.match(
         words[0]?.message ?? '',
-        /^its published ports are not answered: .* ask a node with a mesh$/,
+        /^its published ports are not served: .* connect to a node with a routing mesh$/,
       );
       assert.deepEqual(proxyProblems(told({ ports: [tcp], endpoints: [onMesh, own] }), here), []);
     });

@@ -84,11 +84,11 @@ describe('a trace from outside', () => {
     const trace = traceFromOutside(asked, held(state()));
     assert.deepEqual(wordsOf(trace), [
       'service web publishes port 8080/tcp',
-      'nftables sends it on to 2 tasks, to each in turn (chain port_tcp_8080)',
+      'nftables forwards it to 2 tasks, to each in turn (chain port_tcp_8080)',
       'stays on this node, on bridge shoal4097',
       'the task sees the address of the client',
       'by vx4097 to h2 (192.0.2.2), UDP port 4789',
-      'the task sees the address of this node in place of the client’s',
+      'the task sees the address of this node instead of the client’s',
     ]);
     const addressesOf = (one: Trace) =>
       one.ways.flatMap(({ targets }) => targets.map((each) => each.address));
@@ -125,7 +125,7 @@ describe('a trace from outside', () => {
     const local = { options: { 'shoal.ingress': 'local' } };
     assert.deepEqual(wordsOf(traceFromOutside(asked, held(state(local)))), [
       'service web publishes port 8080/tcp, on nodes that run a task of it',
-      'nftables sends it on to a task (chain port_tcp_8080)',
+      'nftables forwards it to a task (chain port_tcp_8080)',
       'stays on this node, on bridge shoal4097',
       'the task sees the address of the client',
     ]);
@@ -142,7 +142,7 @@ describe('a trace from outside', () => {
 
     it('says that the proxy accepts the connection, and how the task gets the client’s address', () => {
       const header =
-        'a PROXY protocol header (version 2) tells the task the address of the client; the connection itself is this node’s';
+        'a PROXY protocol header (version 2) tells the task the address of the client; the connection itself comes from this node';
       for (const isIpv6 of [false, true]) {
         const trace = traceFromOutside({ ...asked, isIpv6 }, held(state(told)));
         assert.deepEqual(wordsOf(trace), [
@@ -166,7 +166,7 @@ describe('a trace from outside', () => {
       const trace = traceFromOutside(asked, held(state({ ...told, endpoints: [own, far] })));
       const words = wordsOf(trace);
       assert.match(words[1] ?? '', /forwards it to 2 tasks, in proportion to their weights$/);
-      assert.equal(words[4], 'to port 32001/tcp of h2 (192.0.2.2), whose engine passes it on');
+      assert.equal(words[4], 'to port 32001/tcp of h2 (192.0.2.2), whose engine forwards it');
     });
 
     it('says where it breaks: nobody listens, nobody serves, no IPv6, a rule of before', () => {
@@ -187,14 +187,14 @@ describe('a trace from outside', () => {
       const ipv4 = { ...sight, proxied: new Map([[8080, { ...entry!, host: '0.0.0.0' }]]) };
       assert.match(
         wordsOf(traceFromOutside({ ...asked, isIpv6: true }, ipv4)).at(-1) ?? '',
-        /^✘ the TCP proxy of shoald listens on port 8080\/tcp over IPv4 alone/,
+        /^✘ the TCP proxy of shoald listens on port 8080\/tcp over IPv4 only/,
       );
       const before = held(state());
       const ruled = { ...sight, actual: before.actual };
       const words = wordsOf(traceFromOutside(asked, ruled));
       assert.match(words[0] ?? '', lacking);
       assert.ok(
-        words.some((text) => text.startsWith('nftables sends it on to 2 tasks')),
+        words.some((text) => text.startsWith('nftables forwards it to 2 tasks')),
         words.join('\n'),
       );
       assert.deepEqual(difference({ ...before, proxied: sight.proxied }), ['shoald proxy close tcp/8080']);
@@ -202,7 +202,7 @@ describe('a trace from outside', () => {
   });
 
   const breaks: [string, RegExp, TraceContext, Partial<typeof asked>?][] = [
-    ['nobody publishes it', /^✘ no rule of this node is for port 8080\/tcp$/, held(state({ ports: [] }))],
+    ['nobody publishes it', /^✘ this node has no rule for port 8080\/tcp$/, held(state({ ports: [] }))],
     [
       'nobody stands behind it',
       /^✘ service web has no healthy task: .* refused$/,
@@ -221,13 +221,13 @@ describe('a trace from outside', () => {
     ],
     [
       'no task has an IPv6 address',
-      /^✘ chain port_tcp_8080 of table inet shoal sends nothing on over IPv6$/,
+      /^✘ chain port_tcp_8080 of table inet shoal forwards nothing over IPv6$/,
       held(state({ endpoints: [endpoint(net, '10.60.1.10')] })),
       { isIpv6: true } as object,
     ],
     [
       'the bridge is gone',
-      /^✘ the bridge shoal4097 .* is not there$/,
+      /^✘ the bridge shoal4097 .* is missing$/,
       (() => {
         const sight = held(state());
         return { ...sight, actual: { ...sight.actual, bridges: new Set<string>() } };
@@ -242,7 +242,7 @@ describe('a trace from outside', () => {
     ],
     [
       'the port has no rule',
-      /^✘ no rule in the kernel sends port 8080\/tcp on$/,
+      /^✘ no rule in the kernel forwards port 8080\/tcp$/,
       withTable(held(state()), ({ collections }) => ({
         collections: new Map([
           ...collections,

@@ -107,7 +107,7 @@ describe('a trace', () => {
     const trace = traceFrom(asks('web'), held(state()));
     assert.deepEqual(wordsOf(trace), [
       'the name web is 10.60.1.2, the virtual address of service web on network network-4097',
-      'nftables sends it on to 2 tasks, to each in turn (chain vip4_4097_idweb)',
+      'nftables forwards it to 2 tasks, to each in turn (chain vip4_4097_idweb)',
       'stays on this node, on bridge shoal4097',
       'by vx4097 to h2 (192.0.2.2), UDP port 4789',
     ]);
@@ -138,7 +138,7 @@ describe('a trace', () => {
 
   it('says that a task reaches itself', () => {
     const self = asks('web', { addresses: new Map([['net4097', ['10.60.1.10']]]) });
-    assert.ok(wordsOf(traceFrom(self, held(state()))).includes('it is the asking task itself'));
+    assert.ok(wordsOf(traceFrom(self, held(state()))).includes('it is the source task itself'));
   });
 
   it('breaks at the name when there is none for the task', () => {
@@ -163,7 +163,7 @@ describe('a trace', () => {
     Partial<DesiredNetwork>?,
   ][] = [
     ['nobody stands behind it', 'idle', /^✘ service idle has no healthy task .* refused$/, () => ({})],
-    ['the bridge is gone', 'web', /^✘ the bridge shoal4097 .* is not there$/, () => ({ bridges: new Set() })],
+    ['the bridge is gone', 'web', /^✘ the bridge shoal4097 .* is missing$/, () => ({ bridges: new Set() })],
     [
       'bridges pass no rules',
       'web',
@@ -195,7 +195,7 @@ describe('a trace', () => {
     [
       'the address has no rule',
       'web',
-      /^✘ no rule in the kernel sends 10\.60\.1\.2 on$/,
+      /^✘ no rule in the kernel forwards 10\.60\.1\.2$/,
       ({ ruleset }) => ({
         ruleset: withTable(ruleset, ({ collections }) => ({
           collections: new Map([
@@ -228,13 +228,13 @@ describe('a trace', () => {
     [
       'the interface is gone',
       'db',
-      /^✘ the interface vx4097 to other hosts is not there$/,
+      /^✘ the interface vx4097 to other hosts is missing$/,
       ({ links }) => ({ links: { ...links, vxlans: without(links.vxlans, 'vx4097') } }),
     ],
     [
       'the interface is down',
       'db',
-      /^✘ the interface vx4097 is down, or no port of bridge shoal4097$/,
+      /^✘ the interface vx4097 is down, or is not attached to bridge shoal4097$/,
       ({ links }) => ({
         links: { ...links, vxlans: new Map([['vx4097', { ...links.vxlans.get('vx4097')!, bridge: '' }]]) },
       }),
@@ -382,7 +382,7 @@ describe('an arrival', () => {
       lastOf(at(5432)),
       '✘ no program of the task listens on port 5432/tcp; it listens on 3000/tcp, 80/tcp, 81/tcp',
     );
-    assert.equal(lastOf(at(8080)), '✘ a program of the task listens on port 8080/tcp for 127.0.0.1 alone');
+    assert.equal(lastOf(at(8080)), '✘ a program of the task listens on port 8080/tcp on 127.0.0.1 only');
     assert.equal(lastOf(at(82)).startsWith('✘ no program'), true, 'a connection is no listener');
     assert.equal(
       lastOf(at(80, { protocol: 'udp' })),
@@ -392,7 +392,7 @@ describe('an arrival', () => {
       lastOf(at(80, { address: '10.60.1.1' })),
       /^✘ the task’s container does not have the address 10\.60\.1\.1$/,
     );
-    assert.equal(lastOf(at(80, { files: undefined })), 'whether a program listens there can’t be seen');
+    assert.equal(lastOf(at(80, { files: undefined })), 'cannot check whether a program is listening there');
   });
 
   it('breaks when the host drops packets from there, or can’t reply', () => {
@@ -407,7 +407,7 @@ describe('an arrival', () => {
     assert.match(lastOf(at(80), dropping), /^✘ packets from h2 \(192\.0\.2\.2\) are dropped/);
     const vxlans = without(sight.actual.links.vxlans, 'vx4097');
     const cut = { ...sight, actual: { ...sight.actual, links: { ...sight.actual.links, vxlans } } };
-    assert.match(lastOf(at(80), cut), /^✘ the interface vx4097 to other hosts is not there/);
+    assert.match(lastOf(at(80), cut), /^✘ the interface vx4097 to other hosts is missing/);
     assert.match(
       lastOf(at(80, { networkId: 'unknown' })),
       /^✘ this node has not received the network from the managers yet/,
