@@ -1,3 +1,4 @@
+/** What an agent gets from its daemon. */
 import type { GenericResource, TLSInfo } from '../proto/objects/objects.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
 import type { ShoalError } from '../proto/runtime/errors.ts';

@@ -1,3 +1,4 @@
+/** The list of the streams that the agent keeps open to the manager of its session. */
 import type { HostMaintenanceOptions } from './maintenance/maintenance.ts';
 import { HostMaintenance } from './maintenance/maintenance.ts';
 import { type EndpointsListener, endpointsStream } from './network/endpoints-watch.ts';

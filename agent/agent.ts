@@ -7,12 +7,12 @@
 
 import { join } from 'node:path';
 import { messageOf, ShoalError } from '../proto/runtime/errors.ts';
-import { type Log, within } from '../proto/runtime/runtime.ts';
+import { within } from '../proto/runtime/runtime.ts';
 import type { AgentOptions } from './agent-options.ts';
 import { agentStreams } from './agent-streams.ts';
 import { grpcDispatcher } from './dispatcher-client.ts';
 import { DockerSocket } from './docker-socket/docker-socket.ts';
-import type { EngineDescription, EngineEvent } from './engine/engine.ts';
+import type { EngineEvent } from './engine/engine.ts';
 import type { WireSessionMessage } from './message-conversion.ts';
 import type { AttachmentRequests, ContainerNetwork } from './network/bridge/container-attachments.ts';
 import type { DataPlane } from './network/data-plane.ts';
@@ -34,7 +34,6 @@ export type { AgentOptions };
 
 export class Agent {
   readonly #options: AgentOptions;
-  readonly #log: Log;
   readonly #taskStore: TaskStore;
   readonly #files: TaskFiles;
   readonly #remotes: Remotes;
@@ -54,7 +53,6 @@ export class Agent {
   constructor(options: AgentOptions) {
     const { clock, random, log, engine } = options;
     this.#options = options;
-    this.#log = log;
     this.#taskStore = options.taskStore ?? new FileTaskStore(join(options.dataDir, 'agent'), log);
     this.#files = options.files ?? new TmpfsTaskFiles(join(options.runDir, 'files'), engine);
     this.#remotes = new Remotes(random, options.managers);
@@ -140,7 +138,7 @@ export class Agent {
   async stop(end?: OrderlyEnd): Promise<void> {
     // Without the engine it is not known whether the tasks run, so the managers must not wait for them.
     if (end === 'host' || (end && this.#describer.isEngineAvailable)) {
-      await announceEnd(end, this.#session, this.#options.clock, this.#log);
+      await announceEnd(end, this.#session, this.#options.clock, this.#options.log);
     }
     this.#isRunning = false;
     this.#removeIdentityListener();
@@ -160,7 +158,7 @@ export class Agent {
    * host, in words. `isAnnounced`: the managers are told first.
    */
   async leave(isAnnounced = false): Promise<string[]> {
-    if (isAnnounced) await announceLeave(this.#session, this.#log);
+    if (isAnnounced) await announceLeave(this.#session, this.#options.clock, this.#options.log);
     this.#session.stop();
     const left = await within(
       this.#options.clock,
@@ -177,7 +175,7 @@ export class Agent {
       .clear()
       .catch((error: unknown) => leftovers.push(`files of tasks could not be removed: ${messageOf(error)}`));
     if (leftovers.length > 0)
-      this.#log.error({ leftovers }, 'this node could not be removed completely from its host');
+      this.#options.log.error({ leftovers }, 'this node could not be removed completely from its host');
     return leftovers;
   }
 
@@ -202,11 +200,6 @@ export class Agent {
    */
   get managerAddresses(): readonly string[] {
     return this.#remotes.addresses();
-  }
-
-  /** The engine's last description; undefined when it never answered. */
-  get engineDescription(): EngineDescription | undefined {
-    return this.#describer.engine;
   }
 
   /**

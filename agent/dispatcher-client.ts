@@ -2,7 +2,13 @@
  * The agent's side of the worker protocol: an interface, so that it can be simulated, and its gRPC
  * implementation. A client is one connection to one manager. It does not retry.
  */
-import type { ClientDuplexStream, ClientWritableStream, Metadata, ServiceDefinition } from '@grpc/grpc-js';
+import type {
+  ClientDuplexStream,
+  ClientReadableStream,
+  ClientWritableStream,
+  Metadata,
+  ServiceDefinition,
+} from '@grpc/grpc-js';
 import type { PublishLogsMessage } from '../proto/generated/docker/swarmkit/v1/PublishLogsMessage.ts';
 import {
   type AnswerOf,
@@ -90,13 +96,8 @@ export interface DispatcherClient {
     method: Method,
     handlers: StreamHandlers<Received<Method>>,
   ): DuplexStream<Sent<Method>>;
+  /** Calls any unary method; rejects with 'not-supported' when the manager lacks it. */
   readonly call: RpcChannel['call'];
-  /**
-   * Announces that this daemon is about to stop, and its host with it when `hostStops`. Resolves with how
-   * long the managers leave the node's tasks assigned, in ms. Rejects with 'not-supported' when the manager
-   * does not support the announcement; absent in the same case. `leaves`: the node leaves the cluster instead.
-   */
-  announceEnd?(sessionId: string, hostStops: boolean, timeoutMs: number, leaves?: boolean): Promise<number>;
   close(): void;
 }
 
@@ -106,13 +107,6 @@ export type ConnectDispatcher = (address: string, identity: NodeIdentity) => Dis
 export function grpcDispatcher(clock: Clock): ConnectDispatcher {
   return (address, identity) =>
     new GrpcDispatcherClient(managerChannel(address, identity, agentKeepalive), clock);
-}
-
-interface ReadableCall<Message> {
-  on(event: 'data', listener: (message: Message) => void): unknown;
-  on(event: 'error', listener: (error: unknown) => void): unknown;
-  on(event: 'end', listener: () => void): unknown;
-  cancel(): void;
 }
 
 class GrpcDispatcherClient implements DispatcherClient {
@@ -193,10 +187,7 @@ class GrpcDispatcherClient implements DispatcherClient {
       async send(message) {
         if (failure !== undefined) throw failure;
         if (call.write(message)) return;
-        const drained = new Promise<void>((resolve) => {
-          call.once('drain', resolve);
-        });
-        await Promise.race([drained, finished]);
+        await Promise.race([new Promise((resolve) => call.once('drain', resolve)), finished]);
         if (failure !== undefined) throw failure;
       },
       async close() {
@@ -221,21 +212,6 @@ class GrpcDispatcherClient implements DispatcherClient {
 
   readonly call: RpcChannel['call'] = (...parameters) => this.#channel.call(...parameters);
 
-  async announceEnd(
-    sessionId: string,
-    hostStops: boolean,
-    timeoutMs: number,
-    leaves = false,
-  ): Promise<number> {
-    const answer = await this.#channel.call(
-      'Restart',
-      'Announce',
-      { session_id: sessionId, host_stops: hostStops, leaves },
-      { deadline: this.#clock.now() + timeoutMs },
-    );
-    return answer.grace_ms ?? 0;
-  }
-
   close(): void {
     this.#heartbeats?.close();
     this.#channel.close();
@@ -243,7 +219,7 @@ class GrpcDispatcherClient implements DispatcherClient {
 }
 
 /** Forwards a server stream to `handlers` until it ends or is cancelled; later messages are dropped. */
-function follow<Message>(call: ReadableCall<Message>, handlers: StreamHandlers<Message>): Stream {
+function follow<Message>(call: ClientReadableStream<Message>, handlers: StreamHandlers<Message>): Stream {
   let hasEnded = false;
   const end = (error: ShoalError | undefined): void => {
     if (hasEnded) return;

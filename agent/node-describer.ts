@@ -1,4 +1,19 @@
-import { wireTlsInfo } from '../proto/rpc/wire-values.ts';
+/** Describes the node to the managers. In: the agent's options, the engine's answers and events. Out: the description. */
+import {
+  daemonVersionLabel,
+  dataPathLabel,
+  dataPlaneLabel,
+  dataPlaneLimitsLabel,
+  dataPlaneMissingLabel,
+  encryptionLabel,
+  encryptionMissingLabel,
+  engineDiskLabel,
+  engineIdLabel,
+  engineUnavailableLabel,
+} from '../proto/objects/node-labels.ts';
+import type { GenericResource } from '../proto/objects/objects.ts';
+import { agentCapabilities, capabilitiesLabel } from '../proto/options/agent-capabilities.ts';
+import { wireGenericResource, wireTlsInfo } from '../proto/rpc/wire-values.ts';
 import { messageOf } from '../proto/runtime/errors.ts';
 import { type Timer, within } from '../proto/runtime/runtime.ts';
 import { packageVersion } from '../proto/runtime/version.ts';
@@ -6,7 +21,7 @@ import type { AgentOptions } from './agent-options.ts';
 import type { NodeForTasks } from './engine/container-spec.ts';
 import { fullnessOf } from './engine/disk-fullness.ts';
 import type { EngineDescription, EngineEvent } from './engine/engine.ts';
-import { describeNode, type WireDescription } from './message-conversion.ts';
+import type { WireDescription } from './message-conversion.ts';
 import type { StatusReporter } from './status-reporter.ts';
 
 const describeEveryMs = 30_000;
@@ -65,29 +80,49 @@ export class NodeDescriber {
     };
   }
 
+  /** A node whose engine never answered has no resources, so that no task is placed there. */
   describe(): WireDescription {
-    const { identity, genericResources, dataPathAddress, dataPlane, dataPlaneMissing, proxy } = this.#options;
-    const description = describeNode({
+    const engine = this.#engine;
+    const tlsInfo = this.#options.identity.tlsInfo();
+    const generic = genericOf(this.#options.genericResources ?? [], engine?.genericResources ?? []);
+    const description: WireDescription = {
       hostname: this.#hostname(),
-      version: packageVersion(),
-      dataPathAddress,
-      dataPlane: proxy ? 'proxy' : dataPlane && 'vxlan',
-      dataPlaneMissing,
-      encryption: dataPlane?.encryption?.kind,
-      encryptionMissing: dataPlane?.encryptionMissing,
-      dataPlaneLimits: dataPlane?.limits ?? proxy?.limits,
-      engine: this.#engine,
-      unavailableBecause: this.#unavailableBecause,
-      fullDisk: this.#fullDisk,
-      genericResources: genericResources ?? [],
-    });
-    const tlsInfo = identity.tlsInfo();
-    const whole: WireDescription = {
-      ...description,
+      platform: { architecture: engine?.platform.Architecture ?? '', os: engine?.platform.OS ?? '' },
+      resources: {
+        nano_cpus: String(engine?.nanoCpus ?? 0),
+        memory_bytes: String(engine?.memoryBytes ?? 0),
+        generic: generic.map(wireGenericResource),
+      },
+      engine: {
+        engine_version: engine?.engineVersion ?? '',
+        labels: this.#labels(),
+        plugins: (engine?.plugins ?? []).map(({ type, name }) => ({ type, name })),
+      },
       ...(tlsInfo && { tls_info: wireTlsInfo(tlsInfo) }),
     };
-    this.#sentDescription = JSON.stringify(whole);
-    return whole;
+    this.#sentDescription = JSON.stringify(description);
+    return description;
+  }
+
+  #labels(): Record<string, string> {
+    const { dataPathAddress, dataPlane, dataPlaneMissing, proxy } = this.#options;
+    const own = {
+      // Managers also recognize our agents by this label, so it is set even before the engine has answered.
+      [engineIdLabel]: this.#engine?.engineId ?? '',
+      [capabilitiesLabel]: agentCapabilities.join(','),
+      [daemonVersionLabel]: packageVersion(),
+      [engineUnavailableLabel]: this.#unavailableBecause,
+      [engineDiskLabel]: this.#fullDisk,
+      [dataPlaneLabel]: proxy ? 'proxy' : dataPlane && 'vxlan',
+      [encryptionLabel]: dataPlane?.encryption?.kind,
+      [encryptionMissingLabel]: dataPlane?.encryptionMissing,
+      [dataPlaneLimitsLabel]: dataPlane?.limits ?? proxy?.limits,
+      [dataPlaneMissingLabel]: dataPlaneMissing,
+      [dataPathLabel]: dataPathAddress,
+    };
+    const labels = { ...this.#engine?.labels };
+    for (const [name, value] of Object.entries(own)) if (value !== undefined) labels[name] = value;
+    return labels;
   }
 
   onEngineEvent(event: EngineEvent): void {
@@ -149,4 +184,14 @@ export class NodeDescriber {
     this.#refreshTimer?.cancel();
     this.#unavailableTimer?.cancel();
   }
+}
+
+/** Generic resources of each kind from the daemon's flags, else from the engine. */
+function genericOf(
+  own: readonly GenericResource[],
+  engine: readonly GenericResource[],
+): readonly GenericResource[] {
+  const kindOf = (one: GenericResource) => one.NamedResourceSpec?.Kind ?? one.DiscreteResourceSpec?.Kind;
+  const configured = new Set(own.map(kindOf));
+  return [...own, ...engine.filter((one) => !configured.has(kindOf(one)))];
 }

@@ -199,7 +199,7 @@ export class Session {
     attempt.session = client.session(description(), {
       onManagerKind: (kind) => {
         attempt.managers = kind;
-        if (!attempt.hasEnded) worker.managersAre(kind);
+        if (!attempt.hasEnded) worker.networks.managersAre(kind);
       },
       onMessage: (message) => this.#onMessage(attempt, message),
       onEnd: (error) => this.#fail(attempt, error ?? new ShoalError('unavailable', reasonOfEnd(error))),

@@ -28,9 +28,10 @@ export async function announceEnd(
   for (let leftMs = announceTimeoutMs; leftMs > 0; leftMs = endMs - clock.monotonicMs()) {
     const { client, sessionId } = session.established ?? {};
     if (client && sessionId !== undefined) {
-      if (!client.announceEnd) return;
       try {
-        const graceMs = await client.announceEnd(sessionId, end === 'host', leftMs);
+        const request = { session_id: sessionId, host_stops: end === 'host' };
+        const deadline = clock.now() + leftMs;
+        const { grace_ms: graceMs = 0 } = await client.call('Restart', 'Announce', request, { deadline });
         log.info(
           { graceMs },
           `the managers were notified that this ${end} ${end === 'host' ? 'shuts down' : 'restarts'}`,
@@ -51,10 +52,17 @@ export async function announceEnd(
 }
 
 /** Tells the leader that this node leaves the cluster, so that its tasks are replaced at once. It tries only once. */
-export async function announceLeave(session: Pick<Session, 'established'>, log: Log): Promise<void> {
+export async function announceLeave(
+  session: Pick<Session, 'established'>,
+  clock: Clock,
+  log: Log,
+): Promise<void> {
   const { established } = session;
   try {
-    await established?.client.announceEnd?.(established.sessionId, true, announceTimeoutMs, true);
+    const request = { session_id: established?.sessionId ?? '', host_stops: true, leaves: true };
+    await established?.client.call('Restart', 'Announce', request, {
+      deadline: clock.now() + announceTimeoutMs,
+    });
   } catch (error) {
     log.info({ reason: messageOf(error) }, 'the managers could not be notified that this node is leaving');
   }

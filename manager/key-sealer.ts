@@ -1,3 +1,4 @@
+/** Autolock on a manager's disk: keeps its keys sealed under the cluster's unlock key, or unsealed without one. */
 import { messageOf } from '../proto/runtime/errors.ts';
 import type { Clock, Log, Random, Timer } from '../proto/runtime/runtime.ts';
 import { featureVersionOf } from './model/feature-version.ts';

@@ -23,7 +23,7 @@ import { timeoutFactorOf } from './model/timeout-factor.ts';
 import { clusterForApi } from './port/cluster-for-api.ts';
 import { type ManagerStart, raftStart, type StartOptions } from './port/membership.ts';
 import type { PortContext } from './port/port-context.ts';
-import { execLeadership, registerServices } from './port/services.ts';
+import { registerServices } from './port/services.ts';
 import { openDisk } from './raft/log/file-disk.ts';
 import { createKeyFile, keyFileState, openKeyFile } from './raft/log/key-file.ts';
 import type { ReleaseEncoder } from './raft/transport/peer.ts';
@@ -75,19 +75,18 @@ export class ManagerServer {
       clock,
       random,
       dispatch: (nodeId, execId) =>
-        dispatchThroughLeader(execLeadership(manager), identity, clock, { execId, nodeId, address }),
+        dispatchThroughLeader(manager, identity, clock, { execId, nodeId, address }),
     });
     this.#context = { manager, clusterId, commands, identity, clock, random, log };
   }
 
   /** Opens the port and starts the member. When either fails it closes everything and throws. */
   static async start(options: ManagerServerOptions): Promise<ManagerServer> {
-    const { identity, clusterId, clock, random, log, metrics } = options;
+    const { identity, clusterId, clock, random, log, metrics, start } = options;
     const disk = await openDisk(options.folder, clock);
     const keyState = await keyFileState(disk);
-    const unlockKey = options.start.kind === 'join' ? undefined : options.start.unlockKey;
-    const { kind } = options.start;
-    const hasLog = kind === 'resume' || kind === 'force-new-cluster';
+    const unlockKey = start.kind === 'join' ? undefined : start.unlockKey;
+    const hasLog = start.kind === 'resume' || start.kind === 'force-new-cluster';
     const dataKeys =
       keyState === 'absent' && !hasLog
         ? await createKeyFile(disk, random, unlockKey)
@@ -114,28 +113,20 @@ export class ManagerServer {
     });
     try {
       await server.listen(options.listenAddress);
-      const { start, firstChanges, restored } = await raftStart(options);
       const manager = await Manager.start({
-        nodeId: options.nodeId,
-        start,
-        ...(firstChanges ? { firstChanges } : {}),
-        ...(restored ? { restored } : {}),
+        ...options,
+        ...(await raftStart(options)),
         store,
         disk,
         dataKeys,
         sealedUnder: keyState === 'open' ? undefined : unlockKey,
-        sealIdentity: options.sealIdentity,
         transport: peers,
-        clock,
-        random,
-        log,
         observeCommit: (latencyMs) => metrics.observeCommit(latencyMs),
         observeSchedulingDelay: (delayMs) => metrics.observeSchedulingDelay(delayMs),
         observeConvergence: (tookMs) => metrics.observeConvergence(tookMs),
         isBehind: () => admission.isBehind(),
         probeHost: tcpProbe(clock),
         clockReader: clockReader(() => current.identity, clock),
-        onFailure: options.onFailure,
       });
       const created = new ManagerServer(options, server, peers, manager, current);
       peers.attach(manager.raft);

@@ -36,7 +36,7 @@ export interface AgentIdentityOptions {
    * why.
    */
   readonly onRejected?: (error: ShoalError) => void;
-  /** Called after onShutOut when the clock was changed and the certificate is valid again. */
+  /** Called after onRejected when the clock was changed and the certificate is valid again. */
   readonly onValidAgain?: () => void;
 }
 

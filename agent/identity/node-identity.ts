@@ -1,6 +1,6 @@
 /**
- * The node's identity in its cluster: its certificate, key and trusted roots, kept on disk and renewed in
- * time.
+ * The node's identity in its cluster: its certificate, key and trusted roots, kept on disk and renewed when
+ * renewal-schedule.ts says so.
  *
  * In: a join token and addresses, or an identity that was created locally; the session's messages about role
  * and roots. Out: the identity, and a notification of each new one. It never decides on a role, trusts only
@@ -8,13 +8,7 @@
  * directory.
  */
 import type { NodeAvailability, NodeRole, TLSInfo } from '../../proto/objects/objects.ts';
-import {
-  isExpired,
-  isInTime,
-  leadsToRoots,
-  type NodeCertificate,
-  refuseExpired,
-} from '../../proto/pki/certificate.ts';
+import { isExpired, isInTime, leadsToRoots, refuseExpired } from '../../proto/pki/certificate.ts';
 import { parseJoinToken } from '../../proto/pki/credentials.ts';
 import { tlsInfoOf } from '../../proto/pki/x509.ts';
 import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
@@ -28,19 +22,9 @@ import {
   type IdentityCalls,
   realCalls,
 } from './identity-options.ts';
+import { clockCheckMs, RenewalSchedule } from './renewal-schedule.ts';
 
-/** The authorities set the start of a certificate this much earlier, for clocks that are behind. */
-const backdateMs = 3_600_000;
-const renewFrom = 0.5;
-const renewUntil = 0.8;
-const retryFirstMs = 500;
-const retryMaxMs = 300_000;
-/** The longest time between attempts while the managers reject the certificate. */
-const shutOutRetryMaxMs = 10_000;
-/** How often a manager compares its certificate with its clock, which may be changed. */
-const clockCheckMs = 10_000;
-/** How often a node checks its clock while its certificate needs no renewal yet. */
-const renewalCheckMs = 60_000;
+type CertificateRequest = Pick<Enrolment, 'requestPem' | 'keyPem'>;
 
 export interface JoinOptions {
   readonly token: string;
@@ -68,7 +52,7 @@ export class AgentIdentity {
   #lastChange: Promise<unknown> = Promise.resolve();
   /** Checks the clock of a node whose certificate has expired and is rejected. */
   #clockTimer: Timer | undefined;
-  #upkeep: { wantedRole: NodeRole | undefined; tries: number; timer: Timer | undefined } | undefined;
+  #schedule: RenewalSchedule | undefined;
 
   constructor(options: AgentIdentityOptions) {
     this.#options = options;
@@ -177,7 +161,7 @@ export class AgentIdentity {
 
   #setCurrent(current: HeldIdentity): HeldIdentity {
     this.#current = current;
-    if (this.#upkeep) this.#schedule();
+    this.#schedule?.onNewCertificate();
     for (const listener of [...this.#listeners]) listener(current);
     return current;
   }
@@ -215,11 +199,8 @@ export class AgentIdentity {
    * was ahead.
    */
   #mustIssueToSelf(): boolean {
-    const current = this.#current;
-    const options = this.#options;
-    return (
-      options.issueToSelf !== undefined && !!current && !isInTime(current.certificate, options.clock.now())
-    );
+    const { issueToSelf, clock } = this.#options;
+    return issueToSelf !== undefined && !!this.#current && !isInTime(this.#current.certificate, clock.now());
   }
 
   /**
@@ -274,7 +255,7 @@ export class AgentIdentity {
   }
 
   /** Re-enrols with the certificate that the managers have, and a signature by its key. */
-  #reEnrol(request: { requestPem: string; keyPem: string }): Promise<NodeIdentity> {
+  #reEnrol(request: CertificateRequest): Promise<NodeIdentity> {
     const { clock, version, managers } = this.#options;
     const known = this.#stored ?? this.#requireCurrent().identity;
     return fromFirst(managers(), (address) =>
@@ -298,10 +279,7 @@ export class AgentIdentity {
     return new ShoalError('unavailable', 'the managers reject this node’s certificate');
   }
 
-  #renewByTls(
-    request: { requestPem: string; keyPem: string },
-    identity: NodeIdentity,
-  ): Promise<NodeIdentity> {
+  #renewByTls(request: CertificateRequest, identity: NodeIdentity): Promise<NodeIdentity> {
     const { clock, version, managers } = this.#options;
     const enrolment: Enrolment = {
       ...request,
@@ -317,35 +295,37 @@ export class AgentIdentity {
 
   /** Renews each certificate at a random time between 50 % and 80 % of its lifetime, until stop. */
   startRenewing(): void {
-    this.#upkeep ??= { wantedRole: undefined, tries: 0, timer: undefined };
-    this.#schedule();
-    if (this.#mustIssueToSelf()) this.#arm(0);
+    this.#schedule ??= new RenewalSchedule(this.#options, {
+      certificate: () => this.#current?.certificate,
+      renew: () => this.renew(),
+      onFailure: (error) => this.#onRenewalFailed(error),
+      mustIssueToSelf: () => this.#mustIssueToSelf(),
+      isSelfIssued: () => this.#stored !== undefined,
+      isRejected: () => !this.#isAccepted,
+    });
+    this.#schedule.start();
   }
 
   stop(): void {
     this.#clockTimer?.cancel();
-    this.#upkeep?.timer?.cancel();
-    this.#upkeep = undefined;
+    this.#schedule?.stop();
+    this.#schedule = undefined;
   }
 
   /** Sets the role that the managers want for this node: renews until the certificate has it. */
   expectRole(role: NodeRole): void {
-    const upkeep = this.#upkeep;
-    if (!upkeep || upkeep.wantedRole === role) return;
-    upkeep.wantedRole = role;
-    upkeep.tries = 0;
-    if (this.#current?.certificate.role !== role) void this.#attempt();
+    this.#schedule?.expectRole(role);
   }
 
   /** Renews at once and retries until it succeeds: the managers requested it because a root is rotated. */
   renewSoon(): void {
-    if (this.#upkeep) void this.#attempt();
+    void this.#schedule?.attempt();
   }
 
   /** To be called when a manager rejected the certificate: it may have expired, or its root was replaced. */
   onCertificateRejected(): void {
     this.#isAccepted = false;
-    if (this.#upkeep?.tries === 0) void this.#attempt();
+    this.#schedule?.onCertificateRejected();
   }
 
   /**
@@ -389,31 +369,14 @@ export class AgentIdentity {
     throw new ShoalError('failed-precondition', 'this node has no certificate: it is not part of a cluster');
   }
 
-  async #attempt(): Promise<void> {
-    const upkeep = this.#upkeep;
-    if (!upkeep) return;
-    upkeep.timer?.cancel();
-    try {
-      await this.renew();
-    } catch (error) {
-      if (this.#upkeep !== upkeep) return;
-      // The certificate may have expired during the request.
-      const mayIssueLater = await this.#issueToSelf();
-      if (this.#upkeep !== upkeep) return;
-      if (!mayIssueLater && this.#isRejectedForGood(error)) {
-        this.stop();
-        this.#options.onRejected?.(error);
-        this.#watchClock();
-        return;
-      }
-      this.#options.log.warn(
-        { error: messageOf(error) },
-        'the certificate could not be renewed: trying again',
-      );
-      this.#retry();
-      return;
-    }
-    if (this.#upkeep === upkeep && !this.#hasWantedRole()) this.#retry();
+  async #onRenewalFailed(error: unknown): Promise<void> {
+    const schedule = this.#schedule;
+    // The certificate may have expired during the request.
+    const mayIssueLater = await this.#issueToSelf();
+    if (this.#schedule !== schedule || mayIssueLater || !this.#isRejectedForGood(error)) return;
+    this.stop();
+    this.#options.onRejected?.(error);
+    this.#watchClock();
   }
 
   #watchClock(): void {
@@ -431,85 +394,7 @@ export class AgentIdentity {
    */
   #isRejectedForGood(error: unknown): error is ShoalError {
     const current = this.#current;
-    const options = this.#options;
-    const isValid = current === undefined || isInTime(current.certificate, options.clock.now());
+    const isValid = current === undefined || isInTime(current.certificate, this.#options.clock.now());
     return error === this.#reEnrolmentError && !isValid && isShoalError(error) && !error.retriable;
   }
-
-  #hasWantedRole(): boolean {
-    const wanted = this.#upkeep?.wantedRole;
-    return wanted === undefined || this.#current?.certificate.role === wanted;
-  }
-
-  /** Schedules the next attempt after a failure, or after a certificate without the expected role. */
-  #retry(): void {
-    const upkeep = this.#upkeep;
-    if (!upkeep) return;
-    const current = this.#current;
-    const stored = this.#stored;
-    const isAccepted = this.#isAccepted;
-    const options = this.#options;
-    const isUrgent =
-      stored || !isAccepted || (current && isExpired(current.certificate, options.clock.now()));
-    const baseMs = Math.min(isUrgent ? shutOutRetryMaxMs : retryMaxMs, retryFirstMs * 2 ** upkeep.tries);
-    upkeep.tries += 1;
-    this.#arm(baseMs * (0.75 + this.#options.random.float() / 2));
-  }
-
-  #schedule(): void {
-    if (!this.#upkeep || !this.#current) return;
-    if (this.#stored) {
-      this.#retry();
-      return;
-    }
-    if (this.#hasWantedRole()) this.#upkeep.tries = 0;
-    this.#awaitRenewal(this.#options.random.float());
-  }
-
-  /**
-   * Checks the clock repeatedly instead of using one long timer, because the clock may have been wrong when
-   * the certificate was received.
-   */
-  #awaitRenewal(chance: number): void {
-    const upkeep = this.#upkeep;
-    const current = this.#current;
-    const options = this.#options;
-    if (!upkeep || !current) return;
-    const delayMs = renewalDelayMs(current.certificate, options.clock.now(), chance);
-    if (delayMs <= renewalCheckMs) {
-      this.#arm(delayMs);
-      return;
-    }
-    upkeep.timer?.cancel();
-    const stepMs = this.#mayIssueToSelf() ? clockCheckMs : renewalCheckMs;
-    upkeep.timer = options.clock.after(stepMs, () => {
-      if (this.#mustIssueToSelf()) void this.#attempt();
-      else this.#awaitRenewal(chance);
-    });
-  }
-
-  #mayIssueToSelf(): boolean {
-    return this.#current?.certificate.role === 'manager' && this.#options.issueToSelf !== undefined;
-  }
-
-  /** Schedules the next attempt; it comes earlier when a manager's certificate is no longer valid. */
-  #arm(delayMs: number): void {
-    const upkeep = this.#upkeep;
-    const options = this.#options;
-    if (!upkeep) return;
-    upkeep.timer?.cancel();
-    const stepMs = this.#mayIssueToSelf() ? clockCheckMs : delayMs;
-    upkeep.timer = options.clock.after(Math.min(delayMs, stepMs), () => {
-      if (delayMs <= stepMs || this.#mustIssueToSelf()) void this.#attempt();
-      else this.#arm(delayMs - stepMs);
-    });
-  }
-}
-
-/** How long to wait before renewing: `chance` in [0, 1) places it between 50 % and 80 % of the lifetime. */
-export function renewalDelayMs(certificate: NodeCertificate, now: number, chance: number): number {
-  const { notBeforeMs, notAfterMs } = certificate;
-  const startMs = notBeforeMs + backdateMs < notAfterMs ? notBeforeMs + backdateMs : notBeforeMs;
-  const share = renewFrom + chance * (renewUntil - renewFrom);
-  return Math.max(0, startMs + share * (notAfterMs - startMs) - now);
 }

@@ -11,7 +11,7 @@ import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAn
 import type { EndpointsQuestion } from '../../proto/generated/shoal/v1/EndpointsQuestion.ts';
 import type { EndpointsReport } from '../../proto/generated/shoal/v1/EndpointsReport.ts';
 import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
-import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, type Timer } from '../../proto/runtime/runtime.ts';
 import type { AttachmentRequests } from './bridge/container-attachments.ts';
 import type { KernelRules } from './capability-probe.ts';
@@ -22,7 +22,6 @@ import type { Kernel } from './kernel/kernel.ts';
 import { KernelMonitor } from './kernel/kernel-monitor.ts';
 import { waitForEmptyBacklog } from './kernel/listen-backlog.ts';
 import { NetworkReadiness, type Problem, whyNotReady } from './network-readiness.ts';
-import { deleteStaleUdpFlows } from './nftables/conntrack.ts';
 import type { KernelCounters } from './nftables/kernel-counters.ts';
 import { RuleSync } from './nftables/rule-sync.ts';
 import { type EncryptionKind, WireguardKeyring } from './overlay/wireguard-keys.ts';
@@ -30,8 +29,9 @@ import { openFirewall } from './plan-executor.ts';
 import { reportedProblems, withDurations } from './problem-report.ts';
 import { ProgrammingLatency } from './programming-latency.ts';
 import { portKey } from './proxy/port-reservations.ts';
-import { drainedAddresses, type PlanOptions } from './reconcile-plan.ts';
+import type { PlanOptions } from './reconcile-plan.ts';
 import { DataPlaneReconciler, type EngineNetworks, periodMs } from './reconciler.ts';
+import { RuleUpdates } from './rule-updates.ts';
 import { StateFile } from './state-file.ts';
 import { answerQuery } from './trace/diagnostics.ts';
 import type { TraceContext } from './trace/task-trace.ts';
@@ -42,8 +42,6 @@ const gatherMs = 30;
  * After a reconciliation that failed; doubled after each further failure, because one starts ten processes.
  */
 const retryMs = 1_000;
-/** While another program has a published port: no event says when it releases it. A try costs one bind. */
-const portRetryMs = 2_000;
 /** The time for all nodes to report a port that they can't publish, and for the managers to tell the result. */
 const portReportsMs = 3_000;
 
@@ -98,6 +96,7 @@ export class DataPlane {
   readonly #dns: DnsResponder;
   readonly #readiness: NetworkReadiness;
   readonly #rules: RuleSync;
+  readonly #updates: RuleUpdates;
   readonly #latency: ProgrammingLatency;
   readonly #keyring: WireguardKeyring | undefined;
   readonly #monitor: KernelMonitor;
@@ -111,7 +110,6 @@ export class DataPlane {
   /** The same without the networks that would harm the host. */
   #desired: DesiredDataPlane = emptyDataPlane;
   #timer: Timer | undefined;
-  #portTimer: Timer | undefined;
   #running: Promise<void> | undefined;
   #isRequested = false;
   #isStopped = false;
@@ -121,19 +119,6 @@ export class DataPlane {
   #problems: readonly Problem[] = [];
   /** Whether this process has reconciled once. */
   #hasReconciled = false;
-  /** Whether a change of rules is queued; it will use the newest state. */
-  #isSyncQueued = false;
-  /** Resolves when the last queued change of rules has succeeded or failed. */
-  #synced: Promise<unknown> = Promise.resolve();
-  /** Whether that change failed, and none has succeeded since. */
-  #haveRulesFailed = false;
-  /** The state whose rules were programmed last. */
-  #programmedState: DesiredDataPlane = emptyDataPlane;
-  /** Addresses that no rule leads to any more and whose conntrack entries are still to be deleted. */
-  #drained: readonly string[] = [];
-  /** The revision whose rules are programmed. */
-  #programmedRevision = '';
-  #confirmed: Promise<void> = Promise.resolve();
 
   constructor(options: DataPlaneOptions) {
     this.#options = options;
@@ -146,6 +131,18 @@ export class DataPlane {
     );
     this.#rules = new RuleSync(options.kernel, options.clock, () => this.#planOptions());
     this.#latency = new ProgrammingLatency(options.clock, (tookMs) => options.onProgrammed?.(tookMs));
+    this.#updates = new RuleUpdates(options, this.#rules, {
+      desired: () => this.#desired,
+      dnsUpdated: () => this.#dnsUpdated,
+      onProgrammed: (revision) => {
+        this.#latency.programmed(revision);
+        this.#report();
+      },
+      onFailure: () => {
+        this.#readiness.suspend();
+        this.#schedule(gatherMs);
+      },
+    });
     const { kernel, clock, log, encryption } = options;
     this.#dns = options.dns ?? new DnsServer({ clock, log });
     const onChange = () => this.#onKeys();
@@ -155,7 +152,7 @@ export class DataPlane {
       keyring: this.#keyring,
       planOptions: () => this.#planOptions(),
     });
-    const onHostRoute = () => this.#guard.onRoute(() => this.#recheck());
+    const onHostRoute = () => this.#guard.onRoute(() => this.onEngine());
     this.#monitor = new KernelMonitor({ kernel, clock, log, onChange: () => this.#onKernel(), onHostRoute });
   }
 
@@ -164,7 +161,7 @@ export class DataPlane {
     this.#received = (await this.#stateFile.read()) ?? emptyDataPlane;
     await this.#guard.read();
     this.#desired = this.#guard.accept(this.#received);
-    this.#programmedState = this.#desired;
+    this.#updates.programmedState = this.#desired;
     await this.#reconciler.load();
     await this.#keyring?.start();
     this.#monitor.start();
@@ -182,7 +179,7 @@ export class DataPlane {
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#timer?.cancel();
-    this.#portTimer?.cancel();
+    this.#updates.stop();
     this.#monitor.stop();
     this.#guard.stop();
     this.#keyring?.stop();
@@ -202,6 +199,7 @@ export class DataPlane {
     // The removals below must not trigger a reconciliation.
     this.#isStopped = true;
     this.#timer?.cancel();
+    this.#updates.stop();
     this.#monitor.stop();
     await this.#running;
     this.#received = emptyDataPlane;
@@ -236,80 +234,20 @@ export class DataPlane {
       this.#desired,
       haveNetworksChanged && hasRefusals ? undefined : update,
     );
-    this.#changeRules();
+    this.#updates.change();
     this.#schedule(gatherMs);
   }
 
-  /** Programs rules at once, without waiting for a reconciliation that is running. */
-  #changeRules(): void {
-    if (this.#isSyncQueued || this.#isStopped) return;
-    this.#isSyncQueued = true;
-    const programmed = this.#rules.sync(() => {
-      this.#isSyncQueued = false;
-      return this.#desired;
-    }, false);
-    // The reconciliation that follows reads the kernel and reports the error.
-    programmed.then((desired) => this.#confirm(desired)).catch(() => {});
-    this.#synced = programmed.catch(() => {
-      this.#haveRulesFailed = true;
-      this.#readiness.suspend();
-      this.#schedule(gatherMs);
-    });
-  }
-
-  /**
-   * To be called when the rules of `desired` are programmed: what it leaves out gets no new connections.
-   * States that are programmed while an earlier one is being confirmed are confirmed together, because
-   * deleting conntrack entries takes long on a busy host and must not add up.
-   */
-  #confirm(desired: DesiredDataPlane): Promise<void> {
-    this.#haveRulesFailed = false;
-    this.#drained = [...this.#drained, ...drainedAddresses(this.#programmedState, desired)];
-    this.#programmedState = desired;
-    this.#confirmed = this.#confirmed.then(async () => {
-      if (desired !== this.#programmedState) return;
-      const drained = this.#drained;
-      this.#drained = [];
-      const forgotten = deleteStaleUdpFlows(this.#options.kernel, drained).catch((error: unknown) =>
-        this.#options.log.debug(
-          { reason: messageOf(error) },
-          'conntrack entries of removed endpoints could not be deleted',
-        ),
-      );
-      await Promise.all([forgotten, this.#dnsUpdated, this.#rules.settled()]);
-      this.#programmedRevision = desired.revision;
-      this.#latency.programmed(desired.revision);
-      this.#report();
-      this.#watchPorts();
-    });
-    return this.#confirmed;
-  }
-
-  /** Takes a port that another program has soon after it is released. */
-  #watchPorts(): void {
-    if (this.#rules.refusedPorts.size === 0 || this.#portTimer !== undefined || this.#isStopped) return;
-    this.#portTimer = this.#options.clock.after(portRetryMs, async () => {
-      const isOneFree = await this.#rules.retryPorts();
-      this.#portTimer = undefined;
-      if (isOneFree) this.#changeRules();
-      else this.#watchPorts();
-    });
-  }
-
-  /** The engine reported a change: checks its bridges and the containers' interfaces. */
+  /** The engine or the host's routes have changed: checks the bridges and the containers' interfaces. */
   onEngine(): void {
-    this.#recheck();
+    this.#invalidate();
+    this.#schedule(gatherMs);
   }
 
   /** The engine lacks a network that was ready, for example after `docker network prune`. */
   onMissingNetwork(): void {
     this.#readiness.suspend();
-    this.#recheck();
-  }
-
-  #recheck(): void {
-    this.#invalidate();
-    this.#schedule(gatherMs);
+    this.onEngine();
   }
 
   /** Another program may have changed the kernel's configuration. */
@@ -325,7 +263,7 @@ export class DataPlane {
    * port of the service `serviceId`; both name the network in their details.
    */
   async network(id: string, serviceId?: string): Promise<ReadyNetwork> {
-    await this.#synced;
+    await this.#updates.synced;
     const ready = await this.#readiness.wait(id);
     const service = () => this.#desired.services.find((one) => one.id === serviceId);
     const isRefusedHere = () => service()?.ports.some((port) => this.#rules.refusedPorts.has(portKey(port)));
@@ -363,7 +301,7 @@ export class DataPlane {
       services: services.length,
       endpoints: serving.length,
       problems: this.#allProblems().length + this.#rules.refusedPorts.size,
-      revision: Number(this.#programmedRevision || 0),
+      revision: Number(this.#updates.revision || 0),
       lagMs: this.#latency.lagMs(),
     };
   }
@@ -417,7 +355,7 @@ export class DataPlane {
     const problems = await this.#reconciler.run({
       desired,
       syncRules: async (readsKernel) => {
-        await this.#confirm(await this.#rules.sync(() => this.#desired, readsKernel));
+        await this.#updates.confirm(await this.#rules.sync(() => this.#desired, readsKernel));
       },
       isLast: this.#isStopped,
     });
@@ -459,7 +397,7 @@ export class DataPlane {
     this.#problems = withDurations(problems, this.#problems, clock.monotonicMs());
     this.#hasReconciled = true;
     // A change of rules may have failed after this reconciliation's own.
-    if (!this.#haveRulesFailed)
+    if (!this.#updates.hasFailed)
       this.#readiness.settle(desired, this.#reconciler.engineNames, this.#reconciler.present, problems);
     // After a failure everything is checked again, the engine's networks included: no step may be assumed to
     // be done.
@@ -481,7 +419,7 @@ export class DataPlane {
     this.#send?.({
       ...(answer === undefined ? {} : { answer }),
       ...(attachments === undefined ? {} : { attachments, attachments_known: true }),
-      revision: this.#programmedRevision,
+      revision: this.#updates.revision,
       wireguard_public_key: this.#keyring?.announcement() ?? '',
       problems_known: this.#hasReconciled,
       problems: reportedProblems(this.#desired, this.#allProblems(), this.#rules.refusedPorts),

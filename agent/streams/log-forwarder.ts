@@ -4,6 +4,7 @@
  * It buffers no lines: a slow reader slows down the engine.
  */
 
+import { once } from 'node:events';
 import type { LogMessage } from '../../proto/generated/docker/swarmkit/v1/LogMessage.ts';
 import { wireTimestamp } from '../../proto/rpc/wire-values.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
@@ -72,7 +73,8 @@ class Publication {
     const off = this.#options.follow ? this.#sources.onTasks(() => this.#readTasks(true)) : () => {};
     try {
       this.#readTasks(false);
-      if (this.#options.follow) await aborted(this.#abort.signal);
+      const { signal } = this.#abort;
+      if (this.#options.follow && !signal.aborted) await once(signal, 'abort');
       while (this.#reading.size > 0) await Promise.all(this.#reading);
       await this.#upload.send({ subscription_id: this.#subscription.id, close: true });
       await this.#upload.close();
@@ -162,11 +164,4 @@ function logOptions({ options }: WireSubscription): LogOptions {
     // Passed on as text, because a number of milliseconds would lose the nanoseconds.
     ...(since ? { since: `${since.seconds ?? 0}.${String(since.nanos ?? 0).padStart(9, '0')}` } : {}),
   };
-}
-
-function aborted(signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    if (signal.aborted) resolve();
-    else signal.addEventListener('abort', () => resolve(), { once: true });
-  });
 }

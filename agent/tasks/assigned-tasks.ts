@@ -8,11 +8,9 @@
 import pLimit from 'p-limit';
 import { taskStateRank } from '../../proto/objects/task-state.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import type { Clock, Log } from '../../proto/runtime/runtime.ts';
-import type { ManagerKind } from '../dispatcher-client.ts';
-import type { DockerSocket } from '../docker-socket/docker-socket.ts';
-import { type NodeForTasks, nodeIdLabel, taskIdLabel } from '../engine/container-spec.ts';
-import type { ContainerState, Engine, EngineEvent } from '../engine/engine.ts';
+import type { Log } from '../../proto/runtime/runtime.ts';
+import { nodeIdLabel, taskIdLabel } from '../engine/container-spec.ts';
+import type { ContainerState, EngineEvent } from '../engine/engine.ts';
 import {
   type AgentStatus,
   statusOfWire,
@@ -24,7 +22,7 @@ import {
 import { TaskNetworks } from '../network/bridge/task-networks.ts';
 import type { StatusReporter } from '../status-reporter.ts';
 import { type Contact, IsolationMonitor } from './isolation-monitor.ts';
-import type { TaskFiles, TaskSecrets } from './secret-files.ts';
+import type { TaskSecrets } from './secret-files.ts';
 import { TaskController, type TaskControllerOptions } from './task-controller.ts';
 import type { StoredTask, TaskStore } from './task-store.ts';
 
@@ -36,15 +34,9 @@ const simultaneousStarts = 40;
 const firstRetryMs = 250;
 const lastRetryMs = 5_000;
 
-export interface WorkerOptions {
-  readonly engine: Engine;
-  readonly clock: Clock;
-  readonly log: Log;
+export interface WorkerOptions extends Omit<TaskControllerOptions, 'networks' | 'payloads' | 'semaphore'> {
   readonly taskStore: TaskStore;
-  readonly files: TaskFiles;
   readonly reporter: StatusReporter;
-  readonly node: () => NodeForTasks;
-  readonly dockerSocket?: DockerSocket | undefined;
   /** Called with every event of the engine, after the tasks have handled it. */
   readonly onEngineEvent?: (event: EngineEvent) => void;
 }
@@ -84,7 +76,7 @@ export class Worker {
       secret: (id) => this.#secrets.get(id),
       config: (id) => this.#configs.get(id),
     };
-    const { engine, clock, log, files, node, dockerSocket } = options;
+    const { clock, log } = options;
     const semaphore = pLimit(simultaneousStarts);
     this.#isolation = new IsolationMonitor(clock, (taskId) => {
       log.warn(
@@ -93,17 +85,7 @@ export class Worker {
       );
       this.#tasks.get(taskId)?.isolate();
     });
-    this.#controllerOptions = {
-      engine,
-      clock,
-      log,
-      node,
-      networks: this.networks,
-      files,
-      payloads,
-      semaphore,
-      dockerSocket,
-    };
+    this.#controllerOptions = { ...options, networks: this.networks, payloads, semaphore };
   }
 
   /**
@@ -129,11 +111,6 @@ export class Worker {
     this.networks.stop();
     for (const controller of this.#tasks.values()) controller.abandon();
     this.#isolation.stop();
-  }
-
-  /** Sets the kind of managers: a Docker Swarm's overlay networks are not supported; see TaskNetworks. */
-  managersAre(kind: ManagerKind): void {
-    this.networks.managersAre(kind);
   }
 
   /** Every task's newest status, for a new session. */

@@ -1,16 +1,20 @@
 /**
- * Prepares what a task's container needs, in parallel. In: the task. Out: its networks, files and image, and the
- * engine's request for the container.
+ * Prepares what a task's container needs, in parallel, and creates the container. In: the task. Out: its networks,
+ * files, image and container. A step that must come before the container is one more entry of `work`.
  */
+import { isShoalError } from '../../proto/runtime/errors.ts';
 import type { DockerSocket } from '../docker-socket/docker-socket.ts';
 import {
   type Attachment,
   containerOf,
   containerRequest,
   type NodeForTasks,
+  taskIdLabel,
 } from '../engine/container-spec.ts';
-import type { ContainerRequest, Engine } from '../engine/engine.ts';
+import { createdContainer } from '../engine/created-container.ts';
+import type { ContainerRequest, ContainerState, Engine } from '../engine/engine.ts';
 import type { WireTask } from '../message-conversion.ts';
+import { isMissingNetwork } from '../network/bridge/bridge-plan.ts';
 import type { TaskNetworks } from '../network/bridge/task-networks.ts';
 import { hostsFile } from './hosts-file.ts';
 import type { ProgressReporter } from './progress-reporter.ts';
@@ -71,4 +75,41 @@ export async function prepareContainer(
     if (hasHostsFile) await files.rewrite(taskId, complete);
   };
   return { request, onCreated };
+}
+
+/** Resolves with whether it created a container. `onContainer` also gets one that an earlier attempt has started. */
+export async function createContainer(
+  currentTask: () => WireTask,
+  { request, onCreated }: PreparedContainer,
+  { engine, networks }: PreparationOptions,
+  onContainer: (container: ContainerState) => void,
+  signal: AbortSignal,
+): Promise<boolean> {
+  for (let attempt = 1; !signal.aborted; attempt += 1) {
+    try {
+      const { id } = await engine.create(request);
+      onContainer(createdContainer(id, request));
+      await onCreated(id);
+      return true;
+    } catch (error) {
+      if (attempt > 2) throw error;
+      if (isShoalError(error, 'already-exists')) {
+        // An earlier attempt of this task left the container when the daemon was killed.
+        const [found] = await engine.list({ [taskIdLabel]: currentTask().id ?? '' });
+        if (found === undefined) throw error;
+        if (found.phase !== 'created' && found.phase !== 'dead') {
+          onContainer(found);
+          return false;
+        }
+        // A container that was never started may be incomplete.
+        await engine.remove(found.id);
+      } else if (isMissingNetwork(error)) {
+        networks.forget();
+        await networks.attach(currentTask());
+      } else {
+        throw error;
+      }
+    }
+  }
+  return false;
 }

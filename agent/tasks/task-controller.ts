@@ -3,18 +3,17 @@
  * managers want, events of the container. Out: the container, and a status for every change. While the engine
  * does not answer it waits; a task never fails because the engine is unavailable.
  */
-
 import type { LimitFunction } from 'p-limit';
-import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
+import { taskStateRank } from '../../proto/objects/task-state.ts';
 import { parseRotation, rotateLabel } from '../../proto/options/rotation.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
-import { containerOf, stopGraceMs, taskIdLabel } from '../engine/container-spec.ts';
-import { createdContainer } from '../engine/created-container.ts';
+import { containerOf, stopGraceMs } from '../engine/container-spec.ts';
 import type { ContainerAction, ContainerState } from '../engine/engine.ts';
 import { type AgentStatus, desiredOf, type WireTask } from '../message-conversion.ts';
 import { isMissingNetwork } from '../network/bridge/bridge-plan.ts';
 import {
+  createContainer,
   type PreparationOptions,
   type PreparedContainer,
   prepareContainer,
@@ -23,6 +22,7 @@ import { HealthMonitor } from './health-monitor.ts';
 import { type Action, type ContainerView, type DesiredTask, nextAction } from './next-action.ts';
 import { ProgressReporter } from './progress-reporter.ts';
 import { filesNamedBy, planFiles } from './secret-files.ts';
+import { TaskStatus } from './task-status.ts';
 
 const firstRetryMs = 250;
 const lastRetryMs = 5_000;
@@ -54,9 +54,7 @@ export class TaskController {
   readonly #options: TaskControllerOptions;
   readonly #listener: TaskListener;
   #task: WireTask;
-  #status: AgentStatus;
-  /** What the last reason in the status was about. */
-  #waitsFor: 'engine' | 'network' | undefined;
+  readonly #status: TaskStatus;
   #desired: DesiredTask;
   #view: ContainerView;
   #isBusy = false;
@@ -85,7 +83,7 @@ export class TaskController {
   ) {
     this.id = task.id ?? '';
     this.#task = task;
-    this.#status = status;
+    this.#status = new TaskStatus(status, options.clock, (changed) => listener.onStatus(changed));
     this.#desired = desiredOf(task);
     this.#view = 'absent';
     this.#options = options;
@@ -97,7 +95,7 @@ export class TaskController {
   }
 
   get status(): AgentStatus {
-    return this.#status;
+    return this.#status.current;
   }
 
   get task(): WireTask {
@@ -108,14 +106,12 @@ export class TaskController {
   get startedContainerId(): string | undefined {
     const view = this.#view;
     if (typeof view === 'object') return view.phase === 'created' ? undefined : view.id;
-    return taskStateRank[this.#status.state] >= taskStateRank.running
-      ? this.#status.container?.id
-      : undefined;
+    return taskStateRank[this.status.state] >= taskStateRank.running ? this.status.container?.id : undefined;
   }
 
   /** The id of the task's container; undefined while it has none. */
   get containerId(): string | undefined {
-    return typeof this.#view === 'object' ? this.#view.id : this.#status.container?.id;
+    return typeof this.#view === 'object' ? this.#view.id : this.status.container?.id;
   }
 
   start(): void {
@@ -161,7 +157,7 @@ export class TaskController {
   /** To be called when the engine stopped answering. The status keeps its state and gets the reason. */
   onEngineLost(reason: string): void {
     if (this.#isBusy) return;
-    if (this.#status.container !== undefined) this.#setUnavailable(reason);
+    if (this.status.container !== undefined) this.#status.setWaiting('engine', reason);
     if (typeof this.#view === 'object') this.#view = 'unknown';
   }
 
@@ -207,12 +203,12 @@ export class TaskController {
       while (!this.#isForgotten) {
         if (this.#isStale) await this.#inspect();
         if (this.#isRotated) await this.#rotate();
-        const action = nextAction(this.#status, this.#desired, this.#view);
+        const action = nextAction(this.status, this.#desired, this.#view);
         if (action.kind === 'rest' && !this.#isStale) break;
         await this.#execute(action);
       }
       this.#isBusy = false;
-      if (this.#view !== 'unknown') this.#clearUnavailable();
+      if (this.#view !== 'unknown') this.#status.clearWaiting();
       this.#watchHealth();
     } catch (error) {
       this.#isBusy = false;
@@ -272,67 +268,29 @@ export class TaskController {
     } catch (error) {
       if (isShoalError(error, 'unavailable')) throw error;
       if (abort.signal.aborted) return;
-      this.#advance('rejected', this.#status.message, messageOf(error));
+      this.#advance('rejected', this.status.message, messageOf(error));
     } finally {
       this.#preparing = undefined;
     }
   }
 
-  /** Reports progress in the status's message until the task is running. */
   #reportProgress(message: string): void {
-    const { state } = this.#status;
-    const isUnderWay = state === 'preparing' || state === 'starting';
-    if (this.#isForgotten || !isUnderWay || this.#status.message === message) return;
-    this.#setStatus({ ...this.#status, message });
+    if (!this.#isForgotten) this.#status.setProgress(message);
   }
 
   /** Reports that the health check has not passed yet, with its last output, and monitors it. */
   #watchHealth(): void {
     const view = this.#view;
-    if (this.#status.state !== 'starting' || typeof view !== 'object' || view.health !== 'starting') return;
+    if (this.status.state !== 'starting' || typeof view !== 'object' || view.health !== 'starting') return;
     const output = view.healthOutput === '' ? '' : ` (last output: ${view.healthOutput})`;
     this.#reportProgress(`waiting for the health check to pass${output}`);
     this.#health.watch(view, containerOf(this.#task).healthcheck);
   }
 
-  async #create({ request, onCreated }: PreparedContainer, signal: AbortSignal): Promise<void> {
-    const { engine, networks } = this.#options;
-    for (let attempt = 1; !signal.aborted; attempt += 1) {
-      try {
-        const { id } = await engine.create(request);
-        this.#setView(createdContainer(id, request));
-        await onCreated(id);
-        this.#advance('ready', 'prepared', '');
-        return;
-      } catch (error) {
-        if (attempt > 2) throw error;
-        if (isShoalError(error, 'already-exists')) {
-          if (await this.#adoptNamesake(error)) return;
-        } else if (isMissingNetwork(error)) {
-          networks.forget();
-          await networks.attach(this.#task);
-        } else {
-          throw error;
-        }
-      }
-    }
-  }
-
-  /**
-   * Handles a container name that exists already: an earlier attempt of this task left the container when the
-   * daemon was killed. One that was only created may be incomplete and is removed; one that was started
-   * becomes the task's container. Resolves with whether it did.
-   */
-  async #adoptNamesake(conflict: unknown): Promise<boolean> {
-    const { engine } = this.#options;
-    const [found] = await engine.list({ [taskIdLabel]: this.id });
-    if (found === undefined) throw conflict;
-    if (found.phase === 'created' || found.phase === 'dead') {
-      await engine.remove(found.id);
-      return false;
-    }
-    this.#setView(found);
-    return true;
+  async #create(prepared: PreparedContainer, signal: AbortSignal): Promise<void> {
+    const onContainer = (container: ContainerState) => this.#setView(container);
+    const isNew = await createContainer(() => this.#task, prepared, this.#options, onContainer, signal);
+    if (isNew) this.#advance('ready', 'prepared', '');
   }
 
   async #start(): Promise<void> {
@@ -361,7 +319,7 @@ export class TaskController {
       }
       // The engine gives a container that could not start an exit code, such as 127 for an unknown program.
       await this.#inspect();
-      this.#advance('failed', this.#status.message, `starting container failed: ${messageOf(error)}`);
+      this.#advance('failed', this.status.message, `starting container failed: ${messageOf(error)}`);
     }
   }
 
@@ -379,14 +337,14 @@ export class TaskController {
       await files.rewrite(this.id, planFiles(this.#task, node(), payloads));
       if (view.phase === 'running' && rotation?.kind === 'signal') {
         await engine.signal(view.id, rotation.signal);
-        this.#setStatus({ ...this.#status, message: `files renewed, ${rotation.signal} sent` });
+        this.#status.update({ message: `files renewed, ${rotation.signal} sent` });
       }
     } catch (error) {
       if (isShoalError(error, 'unavailable')) {
         this.#isRotated = true;
         throw error;
       }
-      this.#setStatus({ ...this.#status, err: `its files could not be updated: ${messageOf(error)}` });
+      this.#status.setProblem(`its files could not be updated: ${messageOf(error)}`);
     }
   }
 
@@ -430,29 +388,11 @@ export class TaskController {
       this.#listener.onContainer(view.id);
     }
     this.#options.networks.onContainer(this.#task, view);
-    const ports = view.ports.length > 0 ? view.ports : this.#status.ports;
-    this.#status = {
-      ...this.#status,
-      container: { id: view.id, pid: view.pid, exitCode: view.exitCode },
-      ...(ports === undefined ? {} : { ports }),
-    };
-    // If the container was started, the task was too, whatever the last saved status is.
-    if (view.phase !== 'created' && taskStateRank[this.#status.state] < taskStateRank.starting) {
-      this.#status = { ...this.#status, state: 'starting', message: 'starting', err: '' };
-    }
+    this.#status.setContainer(view);
   }
 
   #advance(state: AgentStatus['state'], message: string, err: string): void {
-    const status = this.#status;
-    if (taskStateRank[state] < taskStateRank[status.state]) return;
-    // While the engine is unavailable, that stays the reason why nothing happens.
-    const isStillUnavailable = this.#view === 'unknown' && !isTerminal(state) && status.err !== '';
-    this.#setStatus({ ...status, state, message, err: isStillUnavailable ? err || status.err : err });
-  }
-
-  #setStatus(status: AgentStatus): void {
-    this.#status = { ...status, atMs: this.#options.clock.now() };
-    this.#listener.onStatus(this.#status);
+    this.#status.advance(state, message, err, this.#view === 'unknown');
   }
 
   #waitForEngine(error: unknown): void {
@@ -461,7 +401,7 @@ export class TaskController {
       'task waits for the engine or a network',
     );
     if (isShoalError(error, 'unavailable')) {
-      this.#setUnavailable(messageOf(error), error.details.network === undefined ? 'engine' : 'network');
+      this.#status.setWaiting(error.details.network === undefined ? 'engine' : 'network', messageOf(error));
     }
     this.#isStale = true;
     this.#retry = this.#options.clock.after(this.#retryMs, () => {
@@ -469,20 +409,5 @@ export class TaskController {
       this.#wake();
     });
     this.#retryMs = Math.min(this.#retryMs * 2, lastRetryMs);
-  }
-
-  #setUnavailable(reason: string, waitsFor: 'engine' | 'network' = 'engine'): void {
-    const err = `${waitsFor === 'engine' ? 'engine unavailable' : 'waiting for its network'}: ${reason}`;
-    // For an unavailable engine the first reason is kept.
-    const isKept = waitsFor === 'engine' && this.#waitsFor === 'engine' && this.#status.err !== '';
-    this.#waitsFor = waitsFor;
-    if (isTerminal(this.#status.state) || isKept || this.#status.err === err) return;
-    this.#setStatus({ ...this.#status, err });
-  }
-
-  /** The error of a task that has not ended only says what it waits for. */
-  #clearUnavailable(): void {
-    if (isTerminal(this.#status.state) || this.#status.err === '') return;
-    this.#setStatus({ ...this.#status, err: '' });
   }
 }

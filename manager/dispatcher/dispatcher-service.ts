@@ -127,22 +127,16 @@ export function registerEndpoints(
   });
 }
 
-/**
- * Registers shoal.v1.Restart, with which Shoal's agents announce that they stop. `restarts` returns undefined while
- * another manager leads.
- */
+/** Registers shoal.v1.Restart, with which Shoal's agents announce that they stop. `restarts` throws on a follower. */
 export function registerRestart(
   server: RpcServer,
-  restarts: () => NodeRestarts | undefined,
-  leader: Leadership['leader'],
+  restarts: () => NodeRestarts,
   requireCaller: RequireCaller = requireRole,
 ): void {
   server.addService('Restart', {
     Announce: unaryHandler(async ({ session_id = '', host_stops = false, leaves = false }, call) => {
       const { nodeId } = callingAgent(call, requireCaller);
-      const active = restarts();
-      if (active === undefined) throw notLeader(leader()?.address);
-      return { grace_ms: await active.announce(nodeId, session_id, host_stops, leaves) };
+      return { grace_ms: await restarts().announce(nodeId, session_id, host_stops, leaves) };
     }),
   });
 }

@@ -23,9 +23,9 @@ const retryEveryMs = 250;
 /** The leader, as the bindings need it. */
 export interface ExecLeadership {
   /** Undefined while this manager is not the leader. */
-  dispatcher(): ExecDispatcher | undefined;
+  leading(): { readonly execDispatcher: ExecDispatcher } | undefined;
   /** The leader as far as this manager knows; `address` is host:port. */
-  leader(): { readonly address: string } | undefined;
+  leaderMember(): { readonly address: string } | undefined;
 }
 
 /** Registers shoal.v1.Exec for callers that `requireCaller` accepts. */
@@ -36,8 +36,8 @@ export function registerExec(
   requireCaller: RequireCaller = requireRole,
 ): void {
   const dispatcher = (): ExecDispatcher => {
-    const current = leadership.dispatcher();
-    if (current === undefined) throw notLeader(leadership.leader()?.address);
+    const current = leadership.leading()?.execDispatcher;
+    if (current === undefined) throw notLeader(leadership.leaderMember()?.address);
     return current;
   };
   server.addService('Exec', {
@@ -79,9 +79,9 @@ export async function dispatchThroughLeader(
   const end = clock.monotonicMs() + retryForMs;
   for (;;) {
     try {
-      const dispatcher = leadership.dispatcher();
+      const dispatcher = leadership.leading()?.execDispatcher;
       if (dispatcher) return dispatcher.dispatch(dispatch);
-      const leader = leadership.leader();
+      const leader = leadership.leaderMember();
       if (!leader) throw notLeader(undefined);
       const request = { exec_id: dispatch.execId, node_id: dispatch.nodeId, address: dispatch.address };
       await withManagerChannel(leader.address, identity(), (channel) =>

@@ -1,3 +1,4 @@
+/** Starts the leader's components when this manager is elected and has caught up, and stops them when it is replaced. */
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import { runInSlices } from '../event-loop/time-slicing.ts';

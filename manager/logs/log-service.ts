@@ -10,27 +10,14 @@ import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import { type RequireCaller, type RpcChannel, type RpcServer, requireRole } from '../../proto/rpc/grpc.ts';
 import { fromGrpcError, streamHandler, toGrpcStatus } from '../../proto/rpc/grpc-status.ts';
 import { closeWith, type Sink, type StreamHandle, sinkOf } from '../../proto/rpc/grpc-stream.ts';
-import { type LogBroker, notLeader } from './broker.ts';
+import type { LogBroker } from './broker.ts';
 
-/** The leader, as the bindings need it. */
-export interface LogLeadership {
-  /** This manager's broker; undefined while it is not the leader. */
-  broker(): LogBroker | undefined;
-  /** The leader as far as this manager knows; `address` is host:port. */
-  leader(): { readonly address: string } | undefined;
-}
-
-/** Registers docker.swarmkit.v1.LogBroker and docker.swarmkit.v1.Logs for callers that `requireCaller` accepts. */
+/** Registers docker.swarmkit.v1.LogBroker and docker.swarmkit.v1.Logs. `broker` throws on a follower. */
 export function registerLogs(
   server: RpcServer,
-  leadership: LogLeadership,
+  broker: () => LogBroker,
   requireCaller: RequireCaller = requireRole,
 ): void {
-  const broker = (): LogBroker => {
-    const current = leadership.broker();
-    if (current === undefined) throw notLeader(leadership.leader()?.address);
-    return current;
-  };
   server.addService('LogBroker', {
     ListenSubscriptions: streamHandler((call) => {
       const { nodeId } = requireCaller(call, 'worker', 'manager');

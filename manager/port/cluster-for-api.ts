@@ -6,18 +6,20 @@
 import { sealBackup } from '../../proto/backup/backup-file.ts';
 import { newId } from '../../proto/objects/ids.ts';
 import { managerChannel } from '../../proto/rpc/manager-channel.ts';
-import { ShoalError } from '../../proto/runtime/errors.ts';
+import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import type { ManagedCluster } from '../api/api-host.ts';
 import { notLeader } from '../logs/broker.ts';
 import { subscribeThrough } from '../logs/log-service.ts';
 import { type OpenLogs, readLogs } from '../logs/reader.ts';
-import { maintenanceThroughLeader } from '../maintenance/maintenance-service.ts';
 import type { Manager } from '../manager.ts';
 import { preview } from '../preview.ts';
 import { changesOfMoves, movesOf } from '../scheduler/rebalance.ts';
 import { removeManager } from './membership.ts';
-import { callManager, type PortContext } from './port-context.ts';
+import { callManager, type ManagerCall, type PortContext } from './port-context.ts';
+
+/** Added to the usual time for a call, because the leader waits for nodes. */
+const nodesWaitMs = 300_000;
 
 export function clusterForApi(context: PortContext): ManagedCluster {
   const { manager, clock, random } = context;
@@ -37,7 +39,7 @@ export function clusterForApi(context: PortContext): ManagedCluster {
     backup: (key) => backup(context, key),
     commands: context.commands,
     ...leaderQueries(context),
-    maintenance: maintenanceThroughLeader(manager, (address, call) => callManager(context, address, call)),
+    maintenance: maintenanceOfLeader(context),
     logs: (request, signal) => readLogs(logsOfLeader(context), request, signal, clock),
   };
 }
@@ -93,6 +95,35 @@ function leaderQueries(context: PortContext): Pick<ManagedCluster, 'dataPlanes' 
       callManager(context, leaderAddress(manager, 'the usage of tasks'), (channel, deadline) =>
         channel.call('Usage', 'History', { ids }, { deadline }),
       ),
+  };
+}
+
+function maintenanceOfLeader(context: PortContext): ManagedCluster['maintenance'] {
+  const { manager } = context;
+  const forward = async <T>(call: ManagerCall<T>): Promise<T> => {
+    const address = leaderAddress(manager, 'connections to the hosts');
+    try {
+      return await callManager(context, address, (channel, deadline) =>
+        call(channel, deadline + nodesWaitMs),
+      );
+    } catch (error) {
+      if (!isShoalError(error, 'not-supported')) throw error;
+      throw new ShoalError('not-supported', `the leader (${address}) runs an older shoald: upgrade it`);
+    }
+  };
+  return {
+    checkHosts: () =>
+      manager.leading()?.maintenance.checkHosts() ??
+      forward(async (channel, deadline) => {
+        const { json = '' } = await channel.call('Maintenance', 'CheckHosts', {}, { deadline });
+        return JSON.parse(json);
+      }),
+    pruneImages: (node_id) =>
+      manager.leading()?.maintenance.pruneImages(node_id) ??
+      forward(async (channel, deadline) => {
+        const response = await channel.call('Maintenance', 'PruneImages', { node_id }, { deadline });
+        return response.removed_images ?? 0;
+      }),
   };
 }
 

@@ -19,11 +19,13 @@ export interface PortContext {
   readonly log: Log;
 }
 
+export type ManagerCall<T> = (channel: RpcChannel, deadline: number) => Promise<T>;
+
 /** Calls the manager at `address`, with a time limit. */
 export function callManager<T>(
   { identity, clock }: Pick<PortContext, 'identity' | 'clock'>,
   address: string,
-  call: (channel: RpcChannel, deadline: number) => Promise<T>,
+  call: ManagerCall<T>,
 ): Promise<T> {
   return withManagerChannel(address, identity(), (channel) => call(channel, clock.now() + callTimeoutMs));
 }

@@ -1,3 +1,4 @@
+/** The list of the gRPC services that a manager offers to agents and to other managers, apart from Raft. */
 import type { RpcServer } from '../../proto/rpc/grpc.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
 import { certificateHandlers } from '../ca/certificate-service.ts';
@@ -8,20 +9,24 @@ import {
   registerEndpoints,
   registerRestart,
 } from '../dispatcher/dispatcher-service.ts';
-import { type ExecLeadership, registerExec } from '../exec/exec-service.ts';
+import { notLeader } from '../dispatcher/session-errors.ts';
+import { registerExec } from '../exec/exec-service.ts';
+import type { Leader } from '../leader/leader.ts';
 import { registerLogs } from '../logs/log-service.ts';
 import { registerMaintenance } from '../maintenance/maintenance-service.ts';
-import type { Manager } from '../manager.ts';
 import { registerManagerAddress } from '../manager-address.ts';
 import { likelySuccessor } from '../raft/membership/leader-failover.ts';
-import type { Member } from '../raft/raft-node.ts';
 import { registerUsage } from '../usage/usage-service.ts';
 import { registerMembership } from './membership.ts';
 import type { PortContext } from './port-context.ts';
 
 export function registerServices(server: RpcServer, context: PortContext): void {
   const { manager, clusterId, clock } = context;
-  const leader = (): Member | undefined => manager.leaderMember();
+  const leader = (): Leader => {
+    const leading = manager.leading();
+    if (leading === undefined) throw notLeader(manager.leaderMember()?.address);
+    return leading;
+  };
   const requireCaller = callerAuthorization({
     clusterId,
     store: manager.store,
@@ -34,19 +39,24 @@ export function registerServices(server: RpcServer, context: PortContext): void 
   server.addService('Returning', handlers.Returning);
   const leadership = {
     dispatcher: () => manager.dispatcher(),
-    leader,
+    leader: () => manager.leaderMember(),
     managers: () => manager.members(),
     successor: () => likelySuccessor(manager.raft.status()),
   };
   registerDispatcher(server, leadership, requireCaller);
   registerEndpoints(server, leadership, requireCaller);
-  registerRestart(server, () => manager.leading()?.restarts, leader, requireCaller);
+  registerRestart(server, () => leader().restarts, requireCaller);
   registerDataPlanes(server, leadership, requireCaller);
-  registerLogs(server, { broker: () => manager.leading()?.logs, leader }, requireCaller);
-  registerUsage(server, () => manager.leading()?.usage, requireCaller);
-  registerMaintenance(server, manager, requireCaller);
+  registerLogs(server, () => leader().logs, requireCaller);
+  registerUsage(server, () => leader().usage, requireCaller);
+  registerMaintenance(
+    server,
+    () => leader().maintenance,
+    () => manager.readBarrier(),
+    requireCaller,
+  );
   registerManagerAddress(server, manager, context, requireCaller);
-  registerExec(server, execLeadership(manager), context.commands, requireCaller);
+  registerExec(server, manager, context.commands, requireCaller);
   registerMembership(server, manager, requireCaller);
   server.addService('WallClock', {
     Read: unaryHandler((_request, call) => {
@@ -55,8 +65,4 @@ export function registerServices(server: RpcServer, context: PortContext): void 
     }),
   });
   server.addService('Health', { Check: unaryHandler(() => ({ status: 'SERVING' as const })) });
-}
-
-export function execLeadership(manager: Manager): ExecLeadership {
-  return { dispatcher: () => manager.leading()?.execDispatcher, leader: () => manager.leaderMember() };
 }

@@ -47,7 +47,13 @@ export class UsageCollector {
   stop(): void {
     this.#unsubscribe?.();
     this.#unsubscribe = undefined;
-    for (const sink of this.#sinks.values()) sink.end(usageNeedsLeader());
+    for (const sink of this.#sinks.values())
+      sink.end(
+        new ShoalError(
+          'not-leader',
+          'agents report resource usage to the leader, and this manager is not the leader',
+        ),
+      );
     this.#sinks.clear();
   }
 
@@ -172,13 +178,5 @@ function numbersOf(values: Readonly<Record<string, unknown>>): Record<string, nu
       const number = numberOf(value);
       return number === undefined ? [] : [[key, number]];
     }),
-  );
-}
-
-/** The error of a follower. */
-export function usageNeedsLeader(): ShoalError {
-  return new ShoalError(
-    'not-leader',
-    'agents report resource usage to the leader, and this manager is not the leader',
   );
 }

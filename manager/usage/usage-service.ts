@@ -1,31 +1,24 @@
+/** gRPC binding of the usage collector on the cluster's port. It checks roles and has no state. */
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import { type RequireCaller, type RpcServer, requireRole } from '../../proto/rpc/grpc.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
 import { duplexHandler, sinkOf } from '../../proto/rpc/grpc-stream.ts';
-import { type UsageCollector, usageNeedsLeader } from './usage-collector.ts';
+import type { UsageCollector } from './usage-collector.ts';
 
-/**
- * Registers shoal.v1.Usage for callers that `requireCaller` accepts. `collector` returns undefined while this manager
- * is not the leader.
- */
+/** Registers shoal.v1.Usage for callers that `requireCaller` accepts. `collector` throws on a follower. */
 export function registerUsage(
   server: RpcServer,
-  collector: () => UsageCollector | undefined,
+  collector: () => UsageCollector,
   requireCaller: RequireCaller = requireRole,
 ): void {
-  const requireCollector = (): UsageCollector => {
-    const current = collector();
-    if (current === undefined) throw usageNeedsLeader();
-    return current;
-  };
   server.addService('Usage', {
     History: unaryHandler((request, call) => {
       requireCaller(call, 'manager');
-      return requireCollector().history(request.ids ?? []);
+      return collector().history(request.ids ?? []);
     }),
     Watch: duplexHandler((call) => {
       const { nodeId } = requireCaller(call, 'worker', 'manager');
-      return requireCollector().watch(asId<NodeId>(nodeId), sinkOf(call));
+      return collector().watch(asId<NodeId>(nodeId), sinkOf(call));
     }),
   });
 }

@@ -58,7 +58,7 @@ describe('commands in tasks over gRPC', function () {
   let root: TestRoot;
   let bed: TestBed;
   let dispatcher: Dispatcher;
-  let summons: ExecDispatcher;
+  let execDispatcher: ExecDispatcher;
   let servers: RpcServer[];
   let addresses: string[];
   let boards: ExecSessions[];
@@ -86,7 +86,7 @@ describe('commands in tasks over gRPC', function () {
     const { store, propose } = bed;
     dispatcher = new Dispatcher({ store, propose, clock, random: seededRandom(1), log: silentLog });
     dispatcher.start();
-    summons = new ExecDispatcher(store);
+    execDispatcher = new ExecDispatcher(store);
     leader = 0;
     servers = [];
     addresses = [];
@@ -100,7 +100,7 @@ describe('commands in tasks over gRPC', function () {
   afterEach(async () => {
     await agent.stop();
     for (const board of boards) board.stop();
-    summons.stop();
+    execDispatcher.stop();
     dispatcher.stop();
     for (const server of servers) await server.close();
   });
@@ -110,7 +110,10 @@ describe('commands in tasks over gRPC', function () {
     const server = createRpcServer({ credentials: identity });
     const leads = (): boolean => leader === number;
     const at = () => ({ nodeId: 'leader', address: addresses[leader]! });
-    const leadership: ExecLeadership = { dispatcher: () => (leads() ? summons : undefined), leader: at };
+    const leadership: ExecLeadership = {
+      leading: () => (leads() ? { execDispatcher } : undefined),
+      leaderMember: at,
+    };
     const board = new ExecSessions({
       clock,
       random: seededRandom(10 + number),

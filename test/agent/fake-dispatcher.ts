@@ -210,13 +210,14 @@ export class FakeManagers {
           own.subscriptions = handlers as StreamHandlers<WireSubscription>;
         return { cancel: () => {}, send: () => {} };
       },
-      call: () => Promise.reject(new ShoalError('not-supported', 'no such method')),
       publishLogs: () => this.#upload(),
-      announceEnd: async (_sessionId, hostStops) => {
+      call: async (service, _method, request) => {
+        if (service !== 'Restart') throw new ShoalError('not-supported', 'unknown service');
+        const hostStops = (request as { host_stops: boolean }).host_stops;
         await answers();
         if (this.refusesEnds) throw this.refusesEnds;
         this.announcedEnds.push({ manager: address, hostStops });
-        return 90_000;
+        return { grace_ms: 90_000 } as never;
       },
       close: () => {},
     };

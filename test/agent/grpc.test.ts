@@ -4,7 +4,7 @@ import { Agent } from '../../agent/agent.ts';
 import { SimulatedEngine } from '../../agent/engine/simulated/simulated-engine.ts';
 import { Dispatcher } from '../../manager/dispatcher/dispatcher.ts';
 import { registerDispatcher } from '../../manager/dispatcher/dispatcher-service.ts';
-import { LogBroker } from '../../manager/logs/broker.ts';
+import { LogBroker, notLeader } from '../../manager/logs/broker.ts';
 import { registerLogs } from '../../manager/logs/log-service.ts';
 import type { SubscribeLogsMessage__Output } from '../../proto/generated/docker/swarmkit/v1/SubscribeLogsMessage.ts';
 import { asId } from '../../proto/objects/ids.ts';
@@ -93,7 +93,10 @@ describe('agent over gRPC', () => {
       leader,
       managers: () => [],
     });
-    registerLogs(server, { broker: () => (manager.leads ? broker : undefined), leader });
+    registerLogs(server, () => {
+      if (!manager.leads) throw notLeader(leader()?.address);
+      return broker;
+    });
     manager.address = `127.0.0.1:${await server.listen('127.0.0.1:0')}`;
     return manager;
   }

@@ -141,6 +141,17 @@ describe('rotation of secrets and configs', () => {
     assert.equal(after!.pid, before!.pid);
   });
 
+  it('reports the error when the files can’t be written, and keeps the task running', async () => {
+    const node = await startNode();
+    node.managers.assign(rotated('signal:SIGHUP', 's1'), secret('s1', 'old'));
+    await node.untilState('t1', 'RUNNING');
+    node.files.rewrite = () => Promise.reject(new Error('no space left on device'));
+    node.managers.assign(rotated('signal:SIGHUP', 's2'), secret('s2', 'new'));
+    await node.clock.run(5_000);
+    const { state, err } = node.managers.last('t1')!;
+    assert.deepEqual([state, err], ['RUNNING', 'its files could not be updated: no space left on device']);
+  });
+
   it('is done after a restart when the new version came in between', async () => {
     const node = await startNode();
     node.managers.assign(rotated('signal:SIGHUP', 's1'), secret('s1', 'old'));

@@ -29,7 +29,7 @@ describe('logs over gRPC', () => {
     const issue = (nodeId: string, role: 'manager' | 'worker') =>
       root.issue({ nodeId, role, clusterId: 'cluster' });
     server = createRpcServer({ credentials: await issue('manager1', 'manager') });
-    registerLogs(server, { broker: () => broker, leader: () => undefined });
+    registerLogs(server, () => broker);
     server.addService('Dispatcher', { Heartbeat: unaryHandler(() => ({ period: { seconds: '1' } })) });
     const address = `127.0.0.1:${await server.listen('127.0.0.1:0')}`;
     const options = { roots: root.pem, serverName: 'swarm-manager' } as const;

@@ -22,7 +22,6 @@ import {
   messagesOf,
   withSnapshotData,
 } from '../../../manager/raft/transport/message-codec.ts';
-import { usageNeedsLeader } from '../../../manager/usage/usage-collector.ts';
 import type { UsageReport } from '../../../proto/generated/shoal/v1/UsageReport.ts';
 import type { UsageSubscription__Output as UsageSubscription } from '../../../proto/generated/shoal/v1/UsageSubscription.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
@@ -202,7 +201,7 @@ export function dispatcherOver(
       const { cancel } = opened(pipe, (server) => {
         authorized(server);
         const board = server.manager.leading()?.usage;
-        if (board === undefined) throw usageNeedsLeader();
+        if (board === undefined) throw notLeader(undefined);
         const watch = board.watch(nodeId, pipe as never);
         handle = watch;
         return watch;
@@ -250,7 +249,7 @@ export function dispatcherOver(
         ),
       openStream: (method, handlers) =>
         (streams[method]?.(handlers as never) as DuplexStream<unknown>) ?? { cancel() {}, send() {} },
-      call: () => Promise.reject(connectionRefused()),
+      call: () => Promise.reject(new ShoalError('not-supported', 'the method is not simulated')),
       publishLogs: () => ({
         send: () => Promise.reject(connectionRefused()),
         close: () => Promise.resolve(),

@@ -1,0 +1,76 @@
+/** The status of one task: its state never goes back, and its error also says what the task is waiting for. */
+import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
+import type { Clock } from '../../proto/runtime/runtime.ts';
+import type { ContainerState } from '../engine/engine.ts';
+import type { AgentStatus } from '../message-conversion.ts';
+
+export class TaskStatus {
+  #current: AgentStatus;
+  /** What the last error was about; undefined for an error that was stored before a restart. */
+  #errorKind: 'engine' | 'network' | 'problem' | undefined;
+  readonly #clock: Clock;
+  readonly #onChange: (status: AgentStatus) => void;
+
+  constructor(initial: AgentStatus, clock: Clock, onChange: (status: AgentStatus) => void) {
+    this.#current = initial;
+    this.#clock = clock;
+    this.#onChange = onChange;
+  }
+
+  get current(): AgentStatus {
+    return this.#current;
+  }
+
+  update(fields: Partial<AgentStatus>): void {
+    this.#current = { ...this.#current, ...fields, atMs: this.#clock.now() };
+    this.#onChange(this.#current);
+  }
+
+  /** While the engine is unavailable, that stays the reason why nothing happens. */
+  advance(state: AgentStatus['state'], message: string, err: string, isEngineUnavailable: boolean): void {
+    if (taskStateRank[state] < taskStateRank[this.#current.state]) return;
+    const keepsReason = isEngineUnavailable && !isTerminal(state) && this.#isWaiting();
+    this.update({ state, message, err: keepsReason ? err || this.#current.err : err });
+  }
+
+  /** Records the container without a report; the next change carries it. */
+  setContainer({ id, pid, exitCode, ports, phase }: ContainerState): void {
+    this.#current = {
+      ...this.#current,
+      container: { id, pid, exitCode },
+      ...(ports.length > 0 && { ports }),
+    };
+    // If the container was started, the task was too, whatever the last saved status is.
+    if (phase !== 'created' && taskStateRank[this.#current.state] < taskStateRank.starting) {
+      this.#current = { ...this.#current, state: 'starting', message: 'starting', err: '' };
+    }
+  }
+
+  /** Reports progress in the message until the task is running. */
+  setProgress(message: string): void {
+    const { state, message: before } = this.#current;
+    if ((state === 'preparing' || state === 'starting') && message !== before) this.update({ message });
+  }
+
+  setWaiting(subject: 'engine' | 'network', reason: string): void {
+    const err = `${subject === 'engine' ? 'engine unavailable' : 'waiting for its network'}: ${reason}`;
+    // For an unavailable engine the first reason is kept.
+    const isKept = subject === 'engine' && this.#errorKind === 'engine' && this.#isWaiting();
+    this.#errorKind = subject;
+    if (!isTerminal(this.#current.state) && !isKept && this.#current.err !== err) this.update({ err });
+  }
+
+  /** Sets an error that stays while the task keeps running. */
+  setProblem(err: string): void {
+    this.#errorKind = 'problem';
+    this.update({ err });
+  }
+
+  clearWaiting(): void {
+    if (this.#isWaiting()) this.update({ err: '' });
+  }
+
+  #isWaiting(): boolean {
+    return this.#current.err !== '' && !isTerminal(this.#current.state) && this.#errorKind !== 'problem';
+  }
+}
