@@ -1,8 +1,6 @@
 /** shoal backup: saves the whole cluster in one encrypted file, verifies such files and restores them. */
-import { createWriteStream, existsSync, readFileSync } from 'node:fs';
-import { open, rename, rm, stat } from 'node:fs/promises';
-import { dirname } from 'node:path';
-import { pipeline } from 'node:stream/promises';
+import { existsSync, readFileSync } from 'node:fs';
+import { buffer } from 'node:stream/consumers';
 import type { Command } from 'commander';
 import type { ConsistencyReport } from '../../manager/backup-verification.ts';
 import {
@@ -13,6 +11,7 @@ import {
   whichKey,
 } from '../../proto/backup/backup-file.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
+import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
 import type { Context } from '../client/command-context.ts';
@@ -22,7 +21,6 @@ import { print } from '../output/output.ts';
 import { binarySize, durationText } from '../output/value-text.ts';
 import { realRandom } from '../runtime.ts';
 
-const ownerOnly = 0o600;
 const keyHeader = 'X-Shoal-Backup-Key';
 const progressStepBytes = 1024 * 1024;
 const longestName = 8;
@@ -61,52 +59,43 @@ function addCreate(backup: Command, context: Context): void {
         ? {}
         : { [keyHeader]: Buffer.from(key.text, 'utf8').toString('base64') };
       const response = await client.open('POST', '/swarm/backup', {}, undefined, headers);
-      const part = `${file}.part`;
+      let outcome = `the backup failed, and ${file} was not changed`;
       try {
-        await rm(part, { force: true });
-        await pipeline(response, withProgress, createWriteStream(part, { mode: ownerOnly, flush: true }));
-        const made = await openBackup(readFileSync(part), key.text);
-        await rename(part, file);
-        await flushDirectory(dirname(file));
-        print(
-          `Backup of cluster ${made.head.clusterId} as of ${made.head.createdAt} (index ${made.facts.index}) in ${file}: ${binarySize((await stat(file)).size)}.`,
-        );
-      } catch (error) {
-        await rm(part, { force: true });
-        throw new ShoalError(
-          'unavailable',
-          `the backup failed, and its incomplete file was removed: ${messageOf(error)}`,
-          {
-            cause: error,
-          },
-        );
-      }
-      if (key.isNew) {
-        print(
-          `\nIt is encrypted with this key, which is stored nowhere else. Keep it in a password manager: without it\nthe backup can't be opened:\n\n    ${key.text}\n`,
-        );
-      } else if (key.isUnlockKey) {
-        print(
-          'It is encrypted with the cluster’s unlock key (shoal swarm unlock-key). Keep that key: this backup needs it even after a rotation.',
-        );
+        const bytes = await buffer(withProgress(response));
+        const { head, facts } = await openBackup(bytes, key.text);
+        // Nothing that can fail comes between the loss of the old file and the key of the new one.
+        const onReplaced = (): void => {
+          outcome = `${file} was written, but may not survive a power failure`;
+          print(
+            `Backup of cluster ${head.clusterId} as of ${head.createdAt} (index ${facts.index}) in ${file}: ${binarySize(bytes.length)}.`,
+          );
+          if (key.note) print(key.note);
+        };
+        await replaceFile(file, bytes, { onReplaced });
+      } catch (cause) {
+        throw new ShoalError('unavailable', `${outcome}: ${messageOf(cause)}`, { cause });
       }
       print(`To verify it without changing anything: shoal backup verify ${file}`);
     });
 }
 
+/** `note` tells the user which key opens the backup. */
 async function keyForCreate(
   context: Context,
   flags: KeyFlags,
-): Promise<{ text: string; isNew: boolean; isUnlockKey: boolean }> {
-  if (flags.keyFile !== undefined)
-    return { text: readKeyFile(flags.keyFile), isNew: false, isUnlockKey: false };
+): Promise<{ text: string; note?: string; isUnlockKey?: true }> {
+  if (flags.keyFile !== undefined) return { text: readKeyFile(flags.keyFile) };
   const client = context.client();
   const cluster = await client.get<Cluster>('/swarm');
   if (!cluster.Spec.EncryptionConfig.AutoLockManagers) {
-    return { text: newBackupKey(realRandom), isNew: true, isUnlockKey: false };
+    const text = newBackupKey(realRandom);
+    const note = `\nIt is encrypted with this key, which is stored nowhere else. Keep it in a password manager: without it\nthe backup can't be opened:\n\n    ${text}\n`;
+    return { text, note };
   }
   const { UnlockKey } = await client.get<{ UnlockKey: string }>('/swarm/unlockkey');
-  return { text: UnlockKey, isNew: false, isUnlockKey: true };
+  const note =
+    'It is encrypted with the cluster’s unlock key (shoal swarm unlock-key). Keep that key: this backup needs it even after a rotation.';
+  return { text: UnlockKey, note, isUnlockKey: true };
 }
 
 /** Passes the chunks on, and shows their total size on a terminal. */
@@ -273,14 +262,4 @@ function readKeyFile(path: string): string {
   }
   if (key === '') throw new ShoalError('invalid-argument', `--key-file: ${path} is empty`);
   return key;
-}
-
-/** Makes the file's new name durable. */
-async function flushDirectory(directory: string): Promise<void> {
-  const handle = await open(directory, 'r');
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
 }
