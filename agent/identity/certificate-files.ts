@@ -17,8 +17,6 @@ import { ShoalError } from '../../proto/runtime/errors.ts';
 
 const publicMode = 0o644;
 const directoryMode = 0o700;
-const remedy =
-  'restore it from a copy and restart shoald, or run `shoal swarm leave --force` and join again (on the only manager: `shoal backup restore`)';
 
 const names = {
   certificate: 'swarm-node.crt',
@@ -58,10 +56,7 @@ export class CertificateFiles {
     const key = await this.#matchingKey(certificatePem, unlockKey);
     if (rootsPem === undefined || key === undefined) {
       const missing = rootsPem === undefined ? names.roots : `${names.key} that matches ${names.certificate}`;
-      throw new ShoalError(
-        'corrupted',
-        `${this.#directory} contains the certificate of a node but no ${missing}: ${remedy}`,
-      );
+      throw damaged(`${this.#directory} contains the certificate of a node but no ${missing}`);
     }
     return { identity: { certificatePem, keyPem: key.keyPem, rootsPem }, sealedUnder: key.sealedUnder };
   }
@@ -133,12 +128,17 @@ export class CertificateFiles {
   async #certificates(name: string): Promise<string | undefined> {
     const text = await this.#text(name);
     if (text === undefined || isComplete(text)) return text;
-    throw new ShoalError('corrupted', `${this.#path(name)} is damaged (it is incomplete): ${remedy}`);
+    throw damaged(`${this.#path(name)} is incomplete`);
   }
 
   #path(name: string): string {
     return join(this.#directory, name);
   }
+}
+
+function damaged(problem: string): ShoalError {
+  const message = `${problem}: restore it from a copy and restart shoald, or run \`shoal swarm leave --force\` and join again (on the only manager: \`shoal backup restore\`)`;
+  return new ShoalError('corrupted', message, { details: { reason: 'certificates' } });
 }
 
 function isComplete(pem: string): boolean {

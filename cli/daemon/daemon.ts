@@ -1,12 +1,11 @@
 /**
- * The daemon of a node: its agent, and its manager if the node is one, behind one API.
+ * The daemon of a node: which cluster it is part of.
  *
- * In: options; requests to init, join, leave and unlock; the role that the managers assign. Out: the ApiHost that
- * the HTTP API uses. It starts and stops agent and manager and owns their directories; it decides nothing about the
- * cluster.
+ * In: options; requests to init, join, leave and unlock. Out: the ApiHost that the HTTP API uses. What runs while the
+ * node is part of a cluster is in member/.
  */
 import { mkdirSync, rmSync } from 'node:fs';
-import { Agent } from '../../agent/agent.ts';
+import type { Agent } from '../../agent/agent.ts';
 import type { HeldIdentity } from '../../agent/identity/identity-options.ts';
 import { AgentIdentity } from '../../agent/identity/node-identity.ts';
 import { storeFirstManagers } from '../../agent/tasks/task-store.ts';
@@ -19,11 +18,9 @@ import type {
   SwarmInitRequest,
   SwarmJoinRequest,
 } from '../../manager/api/api-host.ts';
-import { awaitReplacements } from '../../manager/last-manager-shutdown.ts';
-import { keepAddressCurrent } from '../../manager/manager-address.ts';
+import type { Manager } from '../../manager/manager.ts';
 import type { Metrics } from '../../manager/metrics.ts';
-import { ManagerServer, type ManagerStart } from '../../manager/server.ts';
-import type { SessionMessage__Output as SessionMessage } from '../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
+import type { ManagerServer } from '../../manager/server.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, type Random } from '../../proto/runtime/runtime.ts';
@@ -31,40 +28,37 @@ import { packageVersion } from '../../proto/runtime/version.ts';
 import { NodeAddresses } from './addresses/node-addresses.ts';
 import { sourceAddressTowards } from './addresses/route-source.ts';
 import { type ClusterStart, startNewCluster, startRestoredCluster } from './cluster-bootstrap.ts';
-import { agentOptionsOf, type DaemonOptions, managerOptionsOf } from './daemon-options.ts';
+import type { DaemonOptions } from './daemon-options.ts';
 import { bringBack, finishMoves, type LeftSwarm, removeExpired, setAside } from './directory/left-swarms.ts';
 import { type NodeSettings, namesAddress } from './directory/node-settings.ts';
 import {
   directoriesOf,
-  holdsLog,
   refuseNewerState,
+  removeLog,
   requireNoLog,
   requireOtherManagers,
 } from './directory/stored-state.ts';
 import { withPort } from './host-addresses.ts';
 import { depart, departureOf, leavesAsManager } from './leave-cluster.ts';
 import { findManagers, hasLostManagers } from './manager-discovery.ts';
+import { type LocalNode, resumeManager, startManager } from './member/local-manager.ts';
+import { Member } from './member/member.ts';
 import {
   attachContainer,
   knownManagers,
   type MembershipState,
   managerOf,
-  managingMember,
   membershipOf,
   metricsOf,
+  requireManager,
   requireOutside,
   stateAfter,
   unreadinessOf,
 } from './membership-state.ts';
-import { agentNetwork } from './network-capabilities.ts';
 import { waitForFirstNode, waitForSession } from './session-wait.ts';
-import { forgetNodeId, removeStaleContainers } from './stale-containers.ts';
+import { forgetNodeId } from './stale-containers.ts';
 
 const pendingPollMs = 50;
-const roleRetryFirstMs = 500;
-const roleRetryMaxMs = 5_000;
-/** How long stop() waits for a change of role in progress. */
-const roleEndTimeoutMs = 5_000;
 
 export class Daemon implements ApiHost {
   readonly clock: Clock;
@@ -72,16 +66,14 @@ export class Daemon implements ApiHost {
   readonly log: Log;
   readonly version = packageVersion();
   readonly metrics: Metrics;
-  readonly #options: DaemonOptions;
+  readonly #node: LocalNode;
   readonly #identity: AgentIdentity;
   readonly #addresses: NodeAddresses;
   #state: MembershipState = { kind: 'none' };
-  #changingRole: Promise<void> | undefined;
   /** The daemon stops or leaves its cluster: its role no longer changes. */
   #isEnding = false;
 
   constructor(options: DaemonOptions) {
-    this.#options = options;
     this.clock = options.clock;
     this.random = options.random;
     this.log = options.log;
@@ -99,14 +91,23 @@ export class Daemon implements ApiHost {
       // When this fails too, the state says why.
       onValidAgain: () => void this.#runningManager().catch(() => undefined),
     });
-    this.#identity.onChange((held) => this.#onIdentity(held));
+    this.#identity.onChange((held) => {
+      this.#member?.manager?.setIdentity(held.identity);
+      this.#member?.pursueRole();
+    });
     const certificate = () => this.#identity.current()?.certificate;
     this.metrics = metricsOf(() => this.#state, certificate, clock);
+    const parts = { identity: this.#identity, addresses: this.#addresses, metrics: this.metrics };
+    this.#node = { ...options, ...parts, held: () => this.#requireIdentity() };
+  }
+
+  get #member(): Member | undefined {
+    return this.#state.kind === 'member' ? this.#state : undefined;
   }
 
   /** Resumes the node's membership, if it is part of a cluster. */
   async start(): Promise<void> {
-    const { dataDir } = this.#options;
+    const { dataDir } = this.#node;
     mkdirSync(dataDir, { recursive: true, mode: 0o700 });
     await finishMoves(dataDir);
     removeExpired(dataDir, this.clock, this.log);
@@ -115,17 +116,18 @@ export class Daemon implements ApiHost {
 
   /** Resumes from the data directory. When that fails, the state says why. */
   async #resumeFromDisk(): Promise<void> {
-    const { dataDir } = this.#options;
-    let held: HeldIdentity | undefined;
+    const { dataDir } = this.#node;
     try {
       await refuseNewerState(dataDir);
       await this.#addresses.load();
-      held = await this.#identity.load();
-      if (held) await this.#resume(held, undefined);
+      const held = await this.#identity.load();
+      if (held) await this.#resume();
       else requireNoLog(dataDir);
     } catch (error) {
-      if (isShoalError(error, 'corrupted') || !isShoalError(error)) throw error;
-      this.#state = stateAfter(error, held);
+      // The remedy for damaged certificates is to leave, for which the daemon must run.
+      if (!isShoalError(error) || (error.code === 'corrupted' && error.details.reason !== 'certificates'))
+        throw error;
+      this.#state = stateAfter(error, this.#identity.current());
       this.log[this.#state.kind === 'locked' ? 'warn' : 'error']({}, messageOf(error));
     }
   }
@@ -134,14 +136,7 @@ export class Daemon implements ApiHost {
   async stop(end?: Parameters<Agent['stop']>[0]): Promise<void> {
     this.#isEnding = true;
     this.#identity.stop();
-    if (this.#state.kind !== 'member') return;
-    const { agent, manager } = this.#state;
-    const sinceMs = this.clock.now();
-    await agent.stop(end);
-    if (end === 'host' && manager) await awaitReplacements(manager.manager, sinceMs, this.clock);
-    await manager?.stop({ orderly: true });
-    // A manager that is just starting writes to the directory that the next daemon will open.
-    await Promise.race([this.#changingRole, delay(this.clock, roleEndTimeoutMs)]);
+    await this.#member?.stop(true, end);
   }
 
   membership(): Membership {
@@ -153,10 +148,10 @@ export class Daemon implements ApiHost {
   addressWarning = () => (this.unreadiness() === undefined ? undefined : this.#addresses.warning);
 
   async engine(): Promise<EngineFacts | undefined> {
-    return this.#options.engine.facts().catch(() => undefined);
+    return this.#node.engine.facts().catch(() => undefined);
   }
 
-  connectEngine = () => this.#options.engine.connect();
+  connectEngine = () => this.#node.engine.connect();
   attachContainer: ApiHost['attachContainer'] = (...asked) => attachContainer(this.#state, ...asked);
 
   /** Creates a cluster with this node as its first manager, or recovers one with ForceNewCluster. */
@@ -184,8 +179,8 @@ export class Daemon implements ApiHost {
       const { identity, start } = await make(settings);
       await this.#addresses.save(settings);
       const held = await this.#identity.adopt(identity, start.unlockKey);
-      const manager = await this.#startManager(held, start);
-      const agent = await this.#becomeMember(manager, [settings.advertiseAddress]);
+      const manager = await startManager(this.#node, start);
+      const { agent } = await this.#becomeMember(manager, [settings.advertiseAddress]);
       await manager.manager.readBarrier();
       await waitForFirstNode(agent, this.clock);
       return held.certificate.nodeId;
@@ -209,11 +204,11 @@ export class Daemon implements ApiHost {
     let agent: Agent | undefined;
     try {
       await this.#addresses.save(this.#addresses.choose(request, await sourceAddressTowards(remotes)));
-      await storeFirstManagers(directoriesOf(this.#options.dataDir).agent, remotes);
+      await storeFirstManagers(directoriesOf(this.#node.dataDir).agent, remotes);
       const held = await this.#identity.obtain({ token, addresses: remotes, availability });
       const isManager = held.certificate.role === 'manager';
-      const manager = isManager ? await this.#startManager(held, { kind: 'join', remotes }) : undefined;
-      agent = await this.#becomeMember(manager, remotes);
+      const manager = isManager ? await startManager(this.#node, { kind: 'join', remotes }) : undefined;
+      ({ agent } = await this.#becomeMember(manager, remotes));
       await waitForSession(agent, this.clock);
     } catch (error) {
       if (agent && isShoalError(error, 'timeout')) throw error;
@@ -226,7 +221,7 @@ export class Daemon implements ApiHost {
   async leave(force: boolean): Promise<Departure> {
     // A join or recovery in progress would continue in the directories that are cleared here.
     while (this.#state.kind === 'pending') await delay(this.clock, pendingPollMs);
-    const { dataDir } = this.#options;
+    const { dataDir } = this.#node;
     const isManager = leavesAsManager(this.#state, dataDir, force);
     this.#isEnding = true;
     try {
@@ -243,7 +238,7 @@ export class Daemon implements ApiHost {
   async undoLeave(name: string): Promise<void> {
     requireOutside(this.#state);
     this.#state = { kind: 'pending' };
-    await bringBack(this.#options.dataDir, name).catch((error) => {
+    await bringBack(this.#node.dataDir, name).catch((error) => {
       this.#state = { kind: 'none' };
       throw error;
     });
@@ -263,8 +258,7 @@ export class Daemon implements ApiHost {
     if (this.#state.kind !== 'locked') throw new ShoalError('failed-precondition', 'swarm is not locked');
     const locked = this.#state;
     try {
-      const held = await this.#identity.load(unlockKey);
-      if (held) await this.#resume(held, unlockKey);
+      if (await this.#identity.load(unlockKey)) await this.#resume(unlockKey);
     } catch (error) {
       this.#state = locked;
       if (isShoalError(error, 'locked'))
@@ -273,63 +267,38 @@ export class Daemon implements ApiHost {
     }
   }
 
-  async #resume(held: HeldIdentity, unlockKey: string | undefined): Promise<void> {
-    const { role, nodeId } = held.certificate;
+  async #resume(unlockKey?: string): Promise<void> {
+    const held = this.#requireIdentity();
     await this.#addresses.resume(held);
-    const manager = role === 'manager' ? await this.#resumeManager(held, unlockKey) : undefined;
-    if (role === 'manager' && !manager) await requireOtherManagers(this.#options.dataDir, nodeId);
-    await this.#becomeMember(manager, []);
-    this.#pursueRole();
-  }
-
-  /** The manager, from its disk; undefined when it has no log, because it was promoted and had not joined yet. */
-  async #resumeManager(
-    held: HeldIdentity,
-    unlockKey: string | undefined,
-  ): Promise<ManagerServer | undefined> {
-    if (!holdsLog(this.#options.dataDir)) return undefined;
-    let server: ManagerServer;
-    try {
-      server = await this.#startManager(held, { kind: 'resume', unlockKey });
-    } catch (error) {
-      if (isShoalError(error, 'failed-precondition') && error.details.reason === 'no-log') return undefined;
-      throw error;
-    }
-    // After a power cut the log may be sealed and the certificate not, or the other way round: both must be the same.
-    await this.#identity.sealUnder(unlockKey).catch((error) => this.log.error({}, messageOf(error)));
-    return server;
+    const isManager = held.certificate.role === 'manager';
+    const manager = isManager ? await resumeManager(this.#node, unlockKey) : undefined;
+    if (!manager) await requireOtherManagers(this.#node.dataDir, held.certificate, this.log);
+    (await this.#becomeMember(manager, [])).pursueRole();
   }
 
   /** The managers refuse this node: its state says so until someone makes it leave and join again. */
   async #onRefused(error: ShoalError): Promise<void> {
-    const state = this.#state;
-    if (state.kind !== 'member' || this.#isEnding) return;
+    const member = this.#member;
+    if (!member || this.#isEnding) return;
     this.#state = stateAfter(error, this.#identity.current());
     this.log.error({}, error.message);
-    await state.agent.stop();
-    await state.manager?.stop({ orderly: false });
-  }
-
-  /** A copy must not renew the node's certificate, and must not take the node over when the original restarts. */
-  #onDuplicate(error: ShoalError): Promise<void> {
-    this.#identity.stop();
-    return this.#onRefused(error);
+    await member.stop();
   }
 
   /** Continues as the only manager, from its disk, at the addresses that `request` names or else at its previous ones. */
   async #forceNewCluster(request: SwarmInitRequest): Promise<string> {
     const settings = namesAddress(request) ? this.#addresses.choose(request) : this.#addresses.current;
-    const { agent, manager } = await this.#runningManager();
-    manager.manager.refuseWithoutState();
-    const unlockKey = manager.manager.store.cluster()?.Private.UnlockKey;
+    const manager = await this.#runningManager();
+    manager.refuseWithoutState();
+    const unlockKey = manager.store.cluster()?.Private.UnlockKey;
     const held = this.#requireIdentity();
+    const member = this.#member;
     this.#state = { kind: 'pending' };
-    await agent.stop();
-    await manager.stop({ orderly: false });
+    await member?.stop();
     let alone: ManagerServer;
     try {
       await this.#addresses.save(settings);
-      alone = await this.#startManager(held, { kind: 'force-new-cluster', unlockKey });
+      alone = await startManager(this.#node, { kind: 'force-new-cluster', unlockKey });
     } catch (error) {
       this.#state = stateAfter(error, held);
       throw error;
@@ -340,156 +309,41 @@ export class Daemon implements ApiHost {
     return held.certificate.nodeId;
   }
 
-  /** This node's manager and agent. A node that failed to start is started once more; its disk does not change. */
-  async #runningManager(): Promise<{ agent: Agent; manager: ManagerServer }> {
+  /** This node's manager. A node that failed to start is started once more; its disk does not change. */
+  async #runningManager(): Promise<Manager> {
     const state = this.#state;
     if (state.kind === 'error' && state.held) {
       try {
-        await this.#resume(state.held, undefined);
+        await this.#resume();
       } catch (error) {
         this.#state = stateAfter(error, state.held);
         throw error;
       }
     }
-    return managingMember(this.#state);
+    return requireManager(this.#state);
   }
 
-  #startManager(held: HeldIdentity, start: ManagerStart): Promise<ManagerServer> {
-    return ManagerServer.start({
-      ...managerOptionsOf(this.#options, held, this.#addresses.current),
-      start,
-      metrics: this.metrics,
-      sealIdentity: (unlockKey, alongside) => this.#identity.sealUnder(unlockKey, alongside),
+  async #becomeMember(manager: ManagerServer | undefined, remotes: readonly string[]): Promise<Member> {
+    const member: Member = new Member(this.#node, {
+      manager,
+      remotes,
+      isActive: () => this.#state === member && !this.#isEnding,
+      onDuplicate: (error) => {
+        // A copy must not renew the node's certificate, and must not take the node over when the original restarts.
+        this.#identity.stop();
+        void this.#onRefused(error);
+      },
     });
-  }
-
-  /** Starts the agent, and sends it the leader that this node's manager knows. */
-  async #becomeMember(manager: ManagerServer | undefined, remotes: readonly string[]): Promise<Agent> {
-    const { engine, runDir, log } = this.#options;
-    const { dataPathAddress } = this.#addresses.current;
-    const agent = new Agent({
-      ...agentOptionsOf(this.#options),
-      identity: this.#identity,
-      dataPathAddress,
-      managers: remotes,
-      onDuplicate: (error) => void this.#onDuplicate(error),
-      onProgrammed: (tookMs) => this.metrics.observeProgramming(tookMs),
-      ...agentNetwork(this.#options.hostNetwork, dataPathAddress),
-    });
-    agent.onSessionMessage((message) => this.#onSessionMessage(message));
-    this.#state = { kind: 'member', agent, manager };
-    this.#identity.startRenewing();
-    void removeStaleContainers(engine, runDir, this.#requireIdentity().certificate.nodeId, log);
-    await agent.start();
-    if (manager) this.#followLeader(manager, agent);
-    return agent;
-  }
-
-  /** What the managers send to this node: its role, the roots to trust, and whether to renew its certificate. */
-  #onSessionMessage(message: SessionMessage): void {
-    const { node, RootCA } = message;
-    if (node?.role) this.#identity.expectRole(node.role === 'MANAGER' ? 'manager' : 'worker');
-    if (node?.certificate?.status?.state === 'ROTATE') this.#identity.renewSoon();
-    if (RootCA && RootCA.length > 0) {
-      this.#identity.setRoots(RootCA.toString('utf8')).catch((error) => {
-        this.log.error({ error: messageOf(error) }, 'the new root certificates could not be saved');
-      });
-    }
-  }
-
-  #followLeader(server: ManagerServer, agent: Agent): void {
-    const hint = (): void => {
-      const leader = server.manager.leaderMember();
-      if (leader) agent.leaderHint(leader.address);
-      if (server.manager.raft.status().role === 'removed') this.#pursueRole();
-    };
-    server.manager.raft.onChange(hint);
-    hint();
-    keepAddressCurrent({
-      manager: server.manager,
-      address: this.#addresses.current.advertiseAddress,
-      identity: () => this.#requireIdentity().identity,
-      sessionLeader: () => (agent.session.kind === 'established' ? agent.session.address : undefined),
-      isRunning: () => !this.#isEnding && managerOf(this.#state) === server.manager,
-      clock: this.clock,
-      log: this.log,
-    });
-  }
-
-  /** A new certificate is used at once; if its role is another one, the node changes its role. */
-  #onIdentity(held: HeldIdentity): void {
-    const state = this.#state;
-    if (state.kind !== 'member') return;
-    state.manager?.setIdentity(held.identity);
-    this.#pursueRole();
-  }
-
-  /** Takes the role of the node's certificate, and retries until that succeeds. */
-  #pursueRole(): void {
-    this.#changingRole ??= this.#changeRole().finally(() => {
-      this.#changingRole = undefined;
-    });
-  }
-
-  async #changeRole(): Promise<void> {
-    for (let waitMs = roleRetryFirstMs; ; waitMs = Math.min(2 * waitMs, roleRetryMaxMs)) {
-      try {
-        if (!(await this.#changeRoleOnce())) return;
-      } catch (error) {
-        this.log.warn({ error: messageOf(error) }, 'this node could not change its role yet; trying again');
-        await delay(this.clock, waitMs);
-      }
-    }
-  }
-
-  /** Returns whether to check again, because a new certificate may have arrived meanwhile. */
-  async #changeRoleOnce(): Promise<boolean> {
-    const state = this.#state;
-    if (state.kind !== 'member' || this.#isEnding) return false;
-    const { role } = this.#requireIdentity().certificate;
-    const { manager } = state;
-    // A manager that was removed and has a manager's certificate joins again as a new member, if the others allow it.
-    if (manager && (role === 'worker' || manager.manager.raft.status().role === 'removed')) {
-      state.manager = undefined;
-      await manager.stop({ orderly: true });
-      this.log.info({}, 'this node is no longer a manager');
-      return true;
-    }
-    if (role === 'worker') this.#removeLog();
-    if (role === 'worker' || manager) return false;
-    await this.#joinManagers(state);
-    return true;
-  }
-
-  async #joinManagers(state: Extract<MembershipState, { kind: 'member' }>): Promise<void> {
-    const { nodeId } = this.#requireIdentity().certificate;
-    const others = state.agent.managers.filter((manager) => manager.nodeId !== nodeId);
-    const remotes = others.map(({ address }) => address);
-    this.#removeLog();
-    const server = await this.#startManager(this.#requireIdentity(), { kind: 'join', remotes });
-    if (this.#state !== state || this.#isEnding) {
-      await server.stop({ orderly: false });
-      return;
-    }
-    state.manager = server;
-    server.setIdentity(this.#requireIdentity().identity);
-    this.#followLeader(server, state.agent);
-    this.log.info({}, 'this node is now a manager');
-  }
-
-  /** A node that is not a manager must not keep the cluster's state, which includes its keys. */
-  #removeLog(): void {
-    rmSync(directoriesOf(this.#options.dataDir).raft, { recursive: true, force: true });
+    this.#state = member;
+    await member.start();
+    return member;
   }
 
   /** Makes the node part of no cluster and clears its disk. With `isKept`, its state is moved to the kept ones first. */
   async #clearMembership(isKept = false): Promise<LeftSwarm | undefined> {
-    const { dataDir, runDir } = this.#options;
+    const { dataDir, runDir } = this.#node;
     const wasMember = this.#state.kind === 'member';
-    if (this.#state.kind === 'member') {
-      await this.#state.agent.stop();
-      await this.#state.manager?.stop({ orderly: false });
-    }
+    await this.#member?.stop();
     let kept: LeftSwarm | undefined;
     try {
       if (isKept) kept = await setAside(dataDir, this.clock.now());
@@ -499,7 +353,7 @@ export class Daemon implements ApiHost {
     }
     this.#state = { kind: 'none' };
     // First: at the next start, a log without an identity would be taken for a lost certificate, which is an error.
-    this.#removeLog();
+    removeLog(dataDir);
     await this.#identity.clear();
     rmSync(directoriesOf(dataDir).agent, { recursive: true, force: true });
     this.#addresses.clear();

@@ -11,6 +11,7 @@ import { rootDigestOf } from '../../proto/pki/certificate.ts';
 import { parseJoinToken } from '../../proto/pki/credentials.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay } from '../../proto/runtime/runtime.ts';
+import type { Member } from './member/member.ts';
 import type { MembershipState } from './membership-state.ts';
 
 const searchTimeoutMs = 20_000;
@@ -27,9 +28,7 @@ export interface ManagerHints {
 }
 
 /** Whether the node is a worker without a session. */
-export function hasLostManagers(
-  state: MembershipState,
-): state is Extract<MembershipState, { kind: 'member' }> {
+export function hasLostManagers(state: MembershipState): state is Member {
   return state.kind === 'member' && !state.manager && state.agent.session.kind !== 'established';
 }
 

@@ -1,22 +1,21 @@
 /** The daemon's membership in a cluster, and how the API shows it. */
-import type { Agent } from '../../agent/agent.ts';
 import type { HeldIdentity } from '../../agent/identity/identity-options.ts';
 import type { ApiHost, Membership } from '../../manager/api/api-host.ts';
 import type { Manager } from '../../manager/manager.ts';
 import { createMetrics, type Metrics, type MetricsSource } from '../../manager/metrics.ts';
-import type { ManagerServer } from '../../manager/server.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { NodeCertificate } from '../../proto/pki/certificate.ts';
 import { lockedMessage } from '../../proto/pki/credentials.ts';
 import { isDuplicateNode } from '../../proto/rpc/duplicate-node.ts';
 import { assertNever, isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
+import type { Member } from './member/member.ts';
 
 export type MembershipState =
   | { readonly kind: 'none' }
   | { readonly kind: 'pending' }
   | { readonly kind: 'locked'; readonly nodeId: NodeId }
-  | { readonly kind: 'member'; readonly agent: Agent; manager: ManagerServer | undefined }
+  | Member
   | {
       readonly kind: 'error';
       readonly held: HeldIdentity | undefined;
@@ -138,13 +137,11 @@ export function requireOutside(state: MembershipState): void {
   }
 }
 
-/** The agent and manager of a node that can recover a cluster; throws 'locked', 'not-a-manager'. */
-export function managingMember(state: MembershipState): {
-  readonly agent: Agent;
-  readonly manager: ManagerServer;
-} {
+/** The manager of a node that can recover a cluster; throws 'locked', 'not-a-manager'. */
+export function requireManager(state: MembershipState): Manager {
+  const manager = managerOf(state);
+  if (manager) return manager;
   if (state.kind === 'locked') throw new ShoalError('locked', lockedMessage);
-  if (state.kind === 'member' && state.manager) return { agent: state.agent, manager: state.manager };
   if (state.kind === 'error') throw new ShoalError('failed-precondition', state.message);
   throw new ShoalError(
     'not-a-manager',

@@ -2,12 +2,14 @@
  * Checks a data directory before the node opens any file in it, because opening a file may change it: whether this version
  * can read the files, and whether all that a node needs are there.
  */
-import { closeSync, existsSync, openSync, readdirSync, readSync } from 'node:fs';
+import { closeSync, existsSync, openSync, readdirSync, readSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { refuseNewerTaskStore, storedManagers } from '../../../agent/tasks/task-store.ts';
+import { managersFile, refuseNewerTaskStore, storedManagers } from '../../../agent/tasks/task-store.ts';
 import { segmentMagic } from '../../../manager/raft/log/segment.ts';
 import { snapshotMagic } from '../../../manager/raft/snapshot/snapshot.ts';
+import type { NodeCertificate } from '../../../proto/pki/certificate.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Log } from '../../../proto/runtime/runtime.ts';
 import { formatOfMagic, refuseNewerFormat } from '../../../proto/runtime/stored-format.ts';
 import { type NodeSettings, settingsExample, settingsFile } from './node-settings.ts';
 
@@ -36,6 +38,11 @@ export function holdsLog(dataDir: string): boolean {
   return logFilesIn(directoriesOf(dataDir).raft).length > 0;
 }
 
+/** A node that is not a manager must not keep the cluster's state, which includes its keys. */
+export function removeLog(dataDir: string): void {
+  rmSync(directoriesOf(dataDir).raft, { recursive: true, force: true });
+}
+
 /** host:port of the other managers that the node, itself the manager `nodeId`, last knew. */
 export async function otherManagersOf(
   dataDir: string,
@@ -62,11 +69,28 @@ export function requireSettings(dataDir: string, settings: NodeSettings | undefi
     throw missing(`${join(dataDir, settingsFile)} is missing: ${settingsExample}, and restart shoald`);
 }
 
-/** Throws 'failed-precondition' when a manager without a log knows no other manager to get it from. */
-export async function requireOtherManagers(dataDir: string, nodeId: string): Promise<void> {
-  if ((await otherManagersOf(dataDir, nodeId)).length > 0) return;
-  throw missing(
-    `${directoriesOf(dataDir).raft} holds no Raft log, and no other manager of this node's swarm is known: restore that directory from a copy and restart shoald, or restore a backup of the swarm (\`shoal swarm leave --force\`, then \`shoal backup restore\`)`,
+/**
+ * For a node without a Raft log, which depends on other managers. When it knows none, a manager throws
+ * 'failed-precondition'. A worker only logs the remedy, for which its agent must run.
+ */
+export async function requireOtherManagers(
+  dataDir: string,
+  { role, nodeId }: NodeCertificate,
+  log: Log,
+): Promise<void> {
+  const { raft, agent } = directoriesOf(dataDir);
+  const knowsOthers = (await otherManagersOf(dataDir, nodeId)).length > 0;
+  if (role === 'manager' && !knowsOthers) {
+    throw missing(
+      `${raft} holds no Raft log, and no other manager of this node's swarm is known: restore that directory from a copy and restart shoald, or restore a backup of the swarm (\`shoal swarm leave --force\`, then \`shoal backup restore\`)`,
+    );
+  }
+  if (role === 'manager')
+    log.warn({}, `${raft} holds no Raft log: this node gets it from the other managers`);
+  if (knowsOthers) return;
+  log.error(
+    {},
+    `${join(agent, managersFile)} is missing or damaged, so this worker knows no manager: run \`shoal swarm join-token worker\` on a manager, then the command that it prints on this node. The node keeps its tasks`,
   );
 }
 
@@ -74,8 +98,12 @@ function missing(message: string): ShoalError {
   return new ShoalError('failed-precondition', message);
 }
 
-function logFilesIn(raft: string): string[] {
-  return existsSync(raft) ? readdirSync(raft).filter((name) => /^(log|snapshot)-[\d-]+$/.test(name)) : [];
+export function logFilesIn(raft: string): string[] {
+  return existsSync(raft)
+    ? readdirSync(raft)
+        .filter((name) => /^(log|snapshot)-[\d-]+$/.test(name))
+        .sort()
+    : [];
 }
 
 function firstBytes(path: string, count: number): Uint8Array {

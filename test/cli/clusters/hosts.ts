@@ -13,23 +13,27 @@ export class Hosts {
   #folder: string | undefined;
   readonly running = new Map<number, Daemon>();
   readonly failures: unknown[] = [];
+  /** The engine of each daemon's last start. */
+  readonly engines = new Map<number, SimulatedEngine>();
 
   get folder(): string {
     this.#folder ??= mkdtempSync(join(tmpdir(), 'shoal-daemons-'));
     return this.#folder;
   }
 
-  async start(port: number, clock: Clock = realClock): Promise<Daemon> {
+  async start(port: number, clock: Clock = realClock, log = silentLog): Promise<Daemon> {
+    const engine = new SimulatedEngine({ clock: realClock, random: realRandom, engineId: `engine-${port}` });
+    this.engines.set(port, engine);
     const daemon = new Daemon({
       dataDir: this.dataDir(port),
       runDir: join(this.folder, `${port}-run`),
       listenAddress: `127.0.0.1:${port}`,
       advertiseAddress: undefined,
       hostname: `host-${port}`,
-      engine: new SimulatedEngine({ clock: realClock, random: realRandom, engineId: `engine-${port}` }),
+      engine,
       clock,
       random: realRandom,
-      log: silentLog,
+      log,
       onFatal: (error) => this.failures.push(error),
     });
     await daemon.start();

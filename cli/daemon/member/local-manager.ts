@@ -1,0 +1,67 @@
+/** Starts and stops this node's manager. Whatever runs only on managers is started and stopped here. */
+import type { HeldIdentity } from '../../../agent/identity/identity-options.ts';
+import type { AgentIdentity } from '../../../agent/identity/node-identity.ts';
+import type { Metrics } from '../../../manager/metrics.ts';
+import { ManagerServer, type ManagerStart } from '../../../manager/server.ts';
+import type { ClusterId, NodeId } from '../../../proto/objects/ids.ts';
+import { gossipPort } from '../../../proto/options/ports.ts';
+import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
+import type { NodeAddresses } from '../addresses/node-addresses.ts';
+import type { DaemonOptions } from '../daemon-options.ts';
+import { recordLogEnd, requireWholeLog } from '../directory/log-end.ts';
+import { directoriesOf, holdsLog } from '../directory/stored-state.ts';
+import { hostOf } from '../host-addresses.ts';
+
+/** What the node's agent and manager share. It lasts as long as the daemon. */
+export interface LocalNode extends DaemonOptions {
+  readonly identity: AgentIdentity;
+  readonly addresses: NodeAddresses;
+  readonly metrics: Metrics;
+  /** Throws when the node has no certificate. */
+  readonly held: () => HeldIdentity;
+}
+
+export function startManager(node: LocalNode, start: ManagerStart): Promise<ManagerServer> {
+  const { clock, random, log, metrics } = node;
+  const { identity, certificate } = node.held();
+  const { listenAddress, advertiseAddress } = node.addresses.current;
+  return ManagerServer.start({
+    start,
+    identity,
+    nodeId: certificate.nodeId as NodeId,
+    clusterId: certificate.clusterId as ClusterId,
+    listenAddress,
+    advertiseAddress,
+    gossipAddress: node.gossipAddress ?? `${hostOf(advertiseAddress)}:${gossipPort}`,
+    folder: directoriesOf(node.dataDir).raft,
+    clock,
+    random,
+    log,
+    metrics,
+    onFailure: node.onFatal,
+    sealIdentity: (unlockKey, alongside) => node.identity.sealUnder(unlockKey, alongside),
+  });
+}
+
+/** Starts the manager from its disk; undefined when it has no log, because it was promoted and had not joined yet. */
+export async function resumeManager(node: LocalNode, unlockKey?: string): Promise<ManagerServer | undefined> {
+  if (!holdsLog(node.dataDir)) return undefined;
+  await requireWholeLog(directoriesOf(node.dataDir).raft, node.log);
+  let server: ManagerServer;
+  try {
+    server = await startManager(node, { kind: 'resume', unlockKey });
+  } catch (error) {
+    if (isShoalError(error, 'failed-precondition') && error.details.reason === 'no-log') return undefined;
+    throw error;
+  }
+  // After a power cut the log may be sealed and the certificate not, or the other way round: both must be the same.
+  await node.identity.sealUnder(unlockKey).catch((error) => node.log.error({}, messageOf(error)));
+  return server;
+}
+
+export async function stopManager(node: LocalNode, server: ManagerServer, orderly: boolean): Promise<void> {
+  await server.stop({ orderly });
+  await recordLogEnd(directoriesOf(node.dataDir).raft).catch((error) =>
+    node.log.warn({ reason: messageOf(error) }, 'the length of the Raft log could not be recorded'),
+  );
+}

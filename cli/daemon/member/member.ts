@@ -1,0 +1,159 @@
+/**
+ * Runs a node while it is part of a cluster: its agent, and its manager as long as its certificate is a manager's.
+ * Whatever runs on every node of a cluster is started in `start` and stopped in `stop`.
+ */
+import { Agent } from '../../../agent/agent.ts';
+import { awaitReplacements } from '../../../manager/last-manager-shutdown.ts';
+import { keepAddressCurrent } from '../../../manager/manager-address.ts';
+import type { ManagerServer } from '../../../manager/server.ts';
+import type { SessionMessage__Output as SessionMessage } from '../../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
+import { messageOf, type ShoalError } from '../../../proto/runtime/errors.ts';
+import { delay, within } from '../../../proto/runtime/runtime.ts';
+import { removeLog } from '../directory/stored-state.ts';
+import { agentNetwork } from '../network-capabilities.ts';
+import { removeStaleContainers } from '../stale-containers.ts';
+import { type LocalNode, startManager, stopManager } from './local-manager.ts';
+
+const roleRetryFirstMs = 500;
+const roleRetryMaxMs = 5_000;
+/** How long an orderly stop waits for a change of role in progress. */
+const roleEndTimeoutMs = 5_000;
+
+interface MemberOptions {
+  readonly manager: ManagerServer | undefined;
+  /** Addresses of managers, besides the stored ones. */
+  readonly remotes: readonly string[];
+  /** False once the daemon stops or leaves, or has replaced this member. The role no longer changes then. */
+  readonly isActive: () => boolean;
+  readonly onDuplicate: (error: ShoalError) => void;
+}
+
+export class Member {
+  readonly kind = 'member';
+  readonly agent: Agent;
+  manager: ManagerServer | undefined;
+  readonly #node: LocalNode;
+  readonly #isActive: () => boolean;
+  #changingRole: Promise<void> | undefined;
+
+  constructor(node: LocalNode, { manager, remotes, isActive, onDuplicate }: MemberOptions) {
+    this.#node = node;
+    this.manager = manager;
+    this.#isActive = isActive;
+    const { dataPathAddress } = node.addresses.current;
+    const { identity, engine, clock, random, log, dataDir, runDir, hostname, dockerSocket } = node;
+    this.agent = new Agent({
+      ...{ identity, engine, clock, random, log, dataDir, runDir, hostname, dockerSocket },
+      genericResources: node.genericResources ?? [],
+      ...agentNetwork(node.hostNetwork, dataPathAddress),
+      dataPathAddress,
+      managers: remotes,
+      onDuplicate,
+      onProgrammed: (tookMs) => node.metrics.observeProgramming(tookMs),
+    });
+    this.agent.onSessionMessage((message) => this.#onSessionMessage(message));
+  }
+
+  async start(): Promise<void> {
+    const { identity, engine, runDir, held, log } = this.#node;
+    const { manager } = this;
+    identity.startRenewing();
+    void removeStaleContainers(engine, runDir, held().certificate.nodeId, log);
+    await this.agent.start();
+    if (manager) this.#followLeader(manager);
+  }
+
+  /** Containers keep running. `orderly`: a leader hands over first. `end`: see Agent.stop. */
+  async stop(orderly = false, end?: Parameters<Agent['stop']>[0]): Promise<void> {
+    const { clock } = this.#node;
+    const sinceMs = clock.now();
+    await this.agent.stop(end);
+    const { manager } = this;
+    if (end === 'host' && manager) await awaitReplacements(manager.manager, sinceMs, clock);
+    if (manager) await stopManager(this.#node, manager, orderly);
+    // A manager that is just starting writes to the directory that the next daemon will open.
+    if (orderly && this.#changingRole) await within(clock, roleEndTimeoutMs, this.#changingRole);
+  }
+
+  /** Takes the role of the node's certificate, and retries until that succeeds. */
+  pursueRole(): void {
+    this.#changingRole ??= this.#changeRole().finally(() => {
+      this.#changingRole = undefined;
+    });
+  }
+
+  /** The managers send the node's role, the roots to trust, and whether to renew its certificate. */
+  #onSessionMessage({ node, RootCA }: SessionMessage): void {
+    const { identity, log } = this.#node;
+    if (node?.role) identity.expectRole(node.role === 'MANAGER' ? 'manager' : 'worker');
+    if (node?.certificate?.status?.state === 'ROTATE') identity.renewSoon();
+    if (RootCA && RootCA.length > 0) {
+      identity.setRoots(RootCA.toString('utf8')).catch((error) => {
+        log.error({ error: messageOf(error) }, 'the new root certificates could not be saved');
+      });
+    }
+  }
+
+  /** Tells the agent which leader this node's manager knows. */
+  #followLeader({ manager }: ManagerServer): void {
+    const { agent } = this;
+    const { addresses, held, clock, log } = this.#node;
+    const hint = (): void => {
+      const leader = manager.leaderMember();
+      if (leader) agent.leaderHint(leader.address);
+      if (manager.raft.status().role === 'removed') this.pursueRole();
+    };
+    manager.raft.onChange(hint);
+    hint();
+    keepAddressCurrent({
+      manager,
+      address: addresses.current.advertiseAddress,
+      identity: () => held().identity,
+      sessionLeader: () => (agent.session.kind === 'established' ? agent.session.address : undefined),
+      isRunning: () => this.#isActive() && this.manager?.manager === manager,
+      clock,
+      log,
+    });
+  }
+
+  async #changeRole(): Promise<void> {
+    const { clock, log } = this.#node;
+    for (let waitMs = roleRetryFirstMs; this.#isActive(); waitMs = Math.min(2 * waitMs, roleRetryMaxMs)) {
+      try {
+        if (!(await this.#changeRoleOnce())) return;
+      } catch (error) {
+        log.warn({ error: messageOf(error) }, 'this node could not change its role yet; trying again');
+        await delay(clock, waitMs);
+      }
+    }
+  }
+
+  /** Returns whether to check again, because a new certificate may have arrived meanwhile. */
+  async #changeRoleOnce(): Promise<boolean> {
+    const { role } = this.#node.held().certificate;
+    const { manager } = this;
+    // A manager that was removed and has a manager's certificate joins again as a new member, if the others allow it.
+    if (manager && (role === 'worker' || manager.manager.raft.status().role === 'removed')) {
+      this.manager = undefined;
+      await stopManager(this.#node, manager, true);
+      this.#node.log.info({}, 'this node is no longer a manager');
+      return true;
+    }
+    if (manager) return false;
+    removeLog(this.#node.dataDir);
+    if (role === 'manager') await this.#joinManagers();
+    return role === 'manager';
+  }
+
+  async #joinManagers(): Promise<void> {
+    const { held, log } = this.#node;
+    const others = this.agent.managers.filter(({ nodeId }) => nodeId !== held().certificate.nodeId);
+    const remotes = others.map(({ address }) => address);
+    const server = await startManager(this.#node, { kind: 'join', remotes });
+    if (!this.#isActive()) return stopManager(this.#node, server, false);
+    this.manager = server;
+    server.setIdentity(held().identity);
+    this.#followLeader(server);
+    log.info({}, 'this node is now a manager');
+  }
+}
