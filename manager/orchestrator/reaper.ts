@@ -187,36 +187,28 @@ function surplus(tasks: readonly Task[], service: Service, limit: number): Task[
   const keep = attempts > 0 ? Math.max(limit, attempts + 1) : limit;
   const excess = tasks.length - keep;
   if (excess <= 0) return [];
-  return tasks
-    .filter((task) => isHistory(task, service) && !isNeededForDecisions(task, tasks, service))
-    .slice(0, excess);
+  const isNeeded = neededForDecisions(tasks, service);
+  return tasks.filter((task) => isHistory(task, service) && !isNeeded(task)).slice(0, excess);
 }
 
 function isHistory(task: Task, service: Service): boolean {
   return isTerminal(task.Status.State) && (!isActive(task) || !isOfIteration(service, task));
 }
 
-/** Whether later decisions depend on this task although it has ended. */
-function isNeededForDecisions(task: Task, tasks: readonly Task[], service: Service): boolean {
-  if (!isOfIteration(service, task)) return false;
-  if (
-    task === lastActiveTask(tasks.filter((other) => isOfIteration(service, other))) ||
-    isCountedRestart(task, tasks, service)
-  )
-    return true;
-  if (!isAttempt(service, task)) return false;
-  const isOutdated = (other: Task | undefined) => other?.RevisionID !== service.Private.RevisionID;
-  const isUnfinished = isOutdated(lastActiveTask(tasks)) || tasks.filter(isActive).some(isOutdated);
-  return isRollingOut(service) || isUnfinished;
-}
-
-function isCountedRestart(task: Task, tasks: readonly Task[], service: Service): boolean {
+/** Tests whether later decisions depend on an ended task. It reads the slot once, because a history can have thousands of tasks. */
+function neededForDecisions(tasks: readonly Task[], service: Service): (task: Task) => boolean {
+  const last = lastActiveTask(tasks);
+  const lastOfIteration = lastActiveTask(tasks.filter((task) => isOfIteration(service, task)));
   const attempts = service.Spec.TaskTemplate.RestartPolicy?.MaxAttempts ?? 0;
-  if (attempts === 0 || task.Private.Cause !== 'failure') return false;
-  const counted = tasks.filter(
-    (other) => other.Private.Cause === 'failure' && other.RevisionID === task.RevisionID,
+  const restarts = tasks.filter(
+    (task) => task.Private.Cause === 'failure' && task.RevisionID === last?.RevisionID,
   );
-  return task.RevisionID === lastActiveTask(tasks)?.RevisionID && counted.slice(-attempts).includes(task);
+  const counted = new Set(attempts === 0 ? [] : restarts.slice(-attempts));
+  const isOutdated = (task: Task | undefined) => task?.RevisionID !== service.Private.RevisionID;
+  const isUpdating = isRollingOut(service) || isOutdated(last) || tasks.filter(isActive).some(isOutdated);
+  return (task) =>
+    isOfIteration(service, task) &&
+    (task === lastOfIteration || counted.has(task) || (isUpdating && isAttempt(service, task)));
 }
 
 // ---------------------------------------------------------------- services

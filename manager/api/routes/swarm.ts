@@ -34,11 +34,11 @@ import {
 } from '../validation/cluster-schema.ts';
 import { isZero } from '../validation/fields.ts';
 import { checkPool, largestSubnet } from '../validation/network-validation.ts';
-import { checkSettingNumbers } from '../validation/setting-limits.ts';
 
 const alreadyInSwarm =
   'This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.';
 const notInSwarm = 'This node is not part of a swarm';
+const minimumHeartbeatNs = 10e6;
 const minimumCertificateExpiryNs = 3600e9;
 const defaultSubnetSize = 24;
 
@@ -116,7 +116,7 @@ function refuseInSwarm(host: ApiHost, forceNewCluster: boolean): void {
 }
 
 function checkInit(body: SwarmInitRequest): void {
-  checkSettingNumbers(body.Spec ?? {});
+  checkHeartbeat(body.Spec?.Dispatcher?.HeartbeatPeriod);
   const port = body.DataPathPort ?? 0;
   if (port !== 0 && (port < 1024 || port > 49_151)) {
     throw new ShoalError('invalid-argument', 'Datapath port number is not in valid range (1024-49151)');
@@ -228,6 +228,15 @@ function newLabels(after: Labels, before: Labels): Labels {
   return Object.fromEntries(Object.entries(after).filter(([label, value]) => before[label] !== value));
 }
 
+/** 0 selects the default. The stored period stays valid, so that other settings can still be changed. */
+function checkHeartbeat(periodNs: number | undefined, storedNs?: number): void {
+  if (!periodNs || periodNs === storedNs || periodNs >= minimumHeartbeatNs) return;
+  throw new ShoalError(
+    'invalid-argument',
+    `Spec.Dispatcher.HeartbeatPeriod must be at least 10ms, not ${periodNs}ns: a node is marked as down after three periods without a heartbeat`,
+  );
+}
+
 function checkSwarmSpec(before: SwarmSpec, after: SwarmSpec): void {
   const expiry = after.CAConfig.NodeCertExpiry;
   if (expiry !== undefined && expiry < minimumCertificateExpiryNs) {
@@ -238,7 +247,7 @@ function checkSwarmSpec(before: SwarmSpec, after: SwarmSpec): void {
   }
   readGrants(after.Labels[allowLabel] ?? '');
   readReturnWithinMs(after.Labels);
-  checkSettingNumbers(after, before);
+  checkHeartbeat(after.Dispatcher.HeartbeatPeriod, before.Dispatcher.HeartbeatPeriod);
   // Labels that are stored already are not checked: otherwise an invalid one would block all other changes.
   checkClusterSettings(newLabels(after.Labels, before.Labels));
   if (after.Name !== before.Name) {

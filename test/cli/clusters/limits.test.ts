@@ -28,9 +28,7 @@ describe('cli: numbers that are too large', function () {
     ['service create --publish 1-65535:1-65535 nginx', /65535 ports; a service can have at most 20000/],
     ['service create --publish 1-5000 nginx', /5000 ports are published without a number/],
     ['service create --restart-delay 99999999h nginx', /--restart-delay: "99999999h" is too large/],
-    ['swarm update --dispatcher-heartbeat 1ns', /HeartbeatPeriod must be from 100ms to 24h/],
-    ['swarm update --task-history-limit 1000000000', /TaskHistoryRetentionLimit must be from 0 to 1000/],
-    ['swarm update --max-snapshots 1000000000', /KeepOldSnapshots must be from 0 to 1000/],
+    ['swarm update --dispatcher-heartbeat 1ns', /HeartbeatPeriod must be at least 10ms/],
     ['network create -d overlay --subnet 128.0.0.0/1 big', /128\.0\.0\.0\/1 is too large/],
   ];
   for (const [command, error] of rows) {
@@ -49,6 +47,16 @@ describe('cli: numbers that are too large', function () {
       assert.equal(status, 1);
       assert.match(stderr, /shop\.yml:2: services\.web: service shop_web asks for 1000000000 replicas/);
     }
+  });
+
+  it('that 0.1.0 accepted are accepted, and tasks start with them', async () => {
+    const flags = '--task-history-limit 5000 --max-snapshots 5000 --dispatcher-heartbeat 8760h';
+    await daemon.out('swarm', 'update', ...flags.split(' '));
+    const read = '{{.Swarm.Cluster.Spec.Orchestration.TaskHistoryRetentionLimit}}';
+    assert.equal(await daemon.out('info', '-f', read), '5000');
+    await daemon.end();
+    await daemon.run();
+    await daemon.out('service', 'create', '--name', 'later', 'nginx');
   });
 
   it('that docker accepts are accepted: a year, and a large range of ports', async () => {

@@ -6,6 +6,7 @@ import type {
   SecretId,
   ServiceId,
   StackId,
+  TaskId,
 } from '../../../proto/objects/ids.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
 import { makeSpec, makeTask } from './world/objects.ts';
@@ -104,6 +105,20 @@ describe('manager/orchestrator/reaper', () => {
     setHistory(world, 0).settle();
     assert.equal(world.tasks('s').length, 1);
     assert.equal(world.running('s').length, 1);
+  });
+
+  it('keeps 5,000 tasks of a slot with a limit of 5,000, and removes the oldest', () => {
+    const world = fail(setHistory(service(), 5_000), 1);
+    const ended = world.tasks('s').find(({ Status }) => Status.State === 'failed')!;
+    // For other causes the orchestrator reads the whole slot at each task's event, which is slow for 5,000 at once.
+    const Private = { ...ended.Private, Cause: 'move' } as const;
+    const copies = Array.from({ length: 5_000 }, (_, at) => ({ ...ended, Private, ID: `old${at}` as TaskId }));
+    world.apply(copies.map((object) => ({ op: 'create', kind: 'task', object })));
+    world.settle();
+    assert.deepEqual([world.tasks('s').length, world.running('s').length], [5_000, 1]);
+    assert.equal(world.store.get('task', ended.ID), undefined);
+    setHistory(world, 5).settle();
+    assert.equal(world.tasks('s').length, 5);
   });
 
   it('keeps tasks that the restart policy has to count', () => {

@@ -66,26 +66,15 @@ const services: Row[] = [
 const settings: Row[] = [
   ['certificates for a year', { CAConfig: { NodeCertExpiry: year } }],
   ['a heartbeat a minute', { Dispatcher: { HeartbeatPeriod: 60e9 } }],
-  [
-    'a heartbeat a nanosecond',
-    { Dispatcher: { HeartbeatPeriod: 1 } },
-    /from 100ms to 24h, not 1ns: a node is/,
-  ],
-  [
-    'a heartbeat a year',
-    { Dispatcher: { HeartbeatPeriod: year } },
-    /from 100ms to 24h, not 8760h: a node is/,
-  ],
+  ['a heartbeat a nanosecond', { Dispatcher: { HeartbeatPeriod: 1 } }, /at least 10ms, not 1ns: a node is/],
+  ['20 heartbeats a second', { Dispatcher: { HeartbeatPeriod: 50e6 } }],
+  ['a heartbeat a year', { Dispatcher: { HeartbeatPeriod: year } }],
   ['no history', { Orchestration: { TaskHistoryRetentionLimit: 0 } }],
-  [
-    'all history',
-    { Orchestration: { TaskHistoryRetentionLimit: 1e9 } },
-    /RetentionLimit must be from 0 to 1000/,
-  ],
+  ['all history', { Orchestration: { TaskHistoryRetentionLimit: 1e9 } }],
   ['a snapshot with each entry', { Raft: { SnapshotInterval: 1 } }],
   ['old snapshots', { Raft: { KeepOldSnapshots: 30 } }],
-  ['every snapshot', { Raft: { KeepOldSnapshots: 1e9 } }, /KeepOldSnapshots must be from 0 to 1000/],
-  ['the whole log', { Raft: { LogEntriesForSlowFollowers: 1e9 } }, /SlowFollowers must be from 0 to 100000/],
+  ['every snapshot', { Raft: { KeepOldSnapshots: 1e9 } }],
+  ['the whole log', { Raft: { LogEntriesForSlowFollowers: 1e9 } }],
 ];
 
 const mtu = (value: string): Fields => ({ Options: { 'com.docker.network.driver.mtu': value } });
@@ -155,7 +144,7 @@ describe('api: numbers', () => {
   it('of a new cluster have the same limits', async () => {
     api.host.become({ kind: 'none' });
     const answer = await api.post('/swarm/init', { Spec: { Dispatcher: { HeartbeatPeriod: 1 } } });
-    assert.match(answer.json.message, /HeartbeatPeriod must be from 100ms/);
+    assert.match(answer.json.message, /HeartbeatPeriod must be at least 10ms/);
     assert.deepEqual(api.host.calls, []);
   });
 
