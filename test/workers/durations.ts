@@ -14,6 +14,7 @@ const seconds: Readonly<Record<string, number>> = {
   'manager/raft/killed-leader': 70,
   'agent/network/data-plane': 60,
   'cli/clusters/cluster': 60,
+  'cli/daemon/directory/truncated-files': 60,
   'cli/clusters/backup': 35,
   'cli/clusters/returning': 35,
   'cli/access/users': 30,

@@ -3,6 +3,7 @@
  * remedy, which is carried out. The files of the kernel's data plane are in test/lab/hosts/truncated-files.test.ts.
  */
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { cpSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
@@ -41,7 +42,12 @@ describe('a data directory with a truncated file', function () {
     for (const port of [...hosts.running.keys()]) await hosts.stop(port);
     assert.deepEqual(hosts.failures, []);
   });
-  after(() => hosts.close());
+  after(async () => {
+    // As root, an agent mounts a tmpfs for the secrets of its tasks.
+    for (const port of hosts.engines.keys())
+      spawnSync('umount', [join(hosts.folder, `${port}-run`, 'files')]);
+    await hosts.close();
+  });
 
   /** Runs commands of the client against a daemon of this process. */
   async function shoal(daemon: Daemon, ...commands: string[]): Promise<void> {
@@ -215,6 +221,14 @@ describe('a data directory with a truncated file', function () {
     await hosts.stop(port);
     const refused = await truncateEach({ port, comeBack, works: () => runsTask(port) });
     assert.deepEqual(refused, ['agent/managers.json', ...certificates, 'node.json']);
+  });
+
+  it('of a manager that has crashed', async () => {
+    const { subject } = await startManager();
+    // While the daemon runs, its disk is in the state that a crash would leave.
+    const copy = copyOf(subject.port);
+    await hosts.stop(subject.port);
+    assert.deepEqual(await truncateEach(subject, copy), ofManager);
   });
 
   it('starts without the end of its log when the user deletes the record of that end', async () => {
