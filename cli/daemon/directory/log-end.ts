@@ -21,7 +21,7 @@ export async function recordLogEnd(raft: string): Promise<void> {
   if (end) await writeJsonFile(join(raft, endFile), end);
 }
 
-/** Throws 'corrupted' when the log ends before the recorded place. Otherwise it removes the record, which is about to be outdated. */
+/** Throws 'corrupted' when the log ends before the recorded place. */
 export async function requireWholeLog(raft: string, log: Log): Promise<void> {
   const path = join(raft, endFile);
   const was = await readRebuildableJsonFile<LogEnd>(path, log, 'the length of the Raft log is not checked');
@@ -32,7 +32,11 @@ export async function requireWholeLog(raft: string, log: Log): Promise<void> {
       `the Raft log is damaged: ${join(raft, was.segment)} is missing or shorter than when this manager stopped. ${damageRecoverySteps}. As a last resort on the only manager, delete ${path} to start without the lost changes`,
     );
   }
-  if (was) await rm(path);
+}
+
+/** To be called once the manager runs: it cuts off an interrupted write, which the record may have counted. */
+export function forgetLogEnd(raft: string): Promise<void> {
+  return rm(join(raft, endFile), { force: true });
 }
 
 async function logEndIn(raft: string): Promise<LogEnd | undefined> {

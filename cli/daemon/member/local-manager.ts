@@ -8,7 +8,7 @@ import { gossipPort } from '../../../proto/options/ports.ts';
 import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
 import type { NodeAddresses } from '../addresses/node-addresses.ts';
 import type { DaemonOptions } from '../daemon-options.ts';
-import { recordLogEnd, requireWholeLog } from '../directory/log-end.ts';
+import { forgetLogEnd, recordLogEnd, requireWholeLog } from '../directory/log-end.ts';
 import { directoriesOf, holdsLog } from '../directory/stored-state.ts';
 import { hostOf } from '../host-addresses.ts';
 
@@ -46,7 +46,8 @@ export function startManager(node: LocalNode, start: ManagerStart): Promise<Mana
 /** Starts the manager from its disk; undefined when it has no log, because it was promoted and had not joined yet. */
 export async function resumeManager(node: LocalNode, unlockKey?: string): Promise<ManagerServer | undefined> {
   if (!holdsLog(node.dataDir)) return undefined;
-  await requireWholeLog(directoriesOf(node.dataDir).raft, node.log);
+  const { raft } = directoriesOf(node.dataDir);
+  await requireWholeLog(raft, node.log);
   let server: ManagerServer;
   try {
     server = await startManager(node, { kind: 'resume', unlockKey });
@@ -54,8 +55,10 @@ export async function resumeManager(node: LocalNode, unlockKey?: string): Promis
     if (isShoalError(error, 'failed-precondition') && error.details.reason === 'no-log') return undefined;
     throw error;
   }
+  const report = (error: unknown) => node.log.error({}, messageOf(error));
+  await forgetLogEnd(raft).catch(report);
   // After a power cut the log may be sealed and the certificate not, or the other way round: both must be the same.
-  await node.identity.sealUnder(unlockKey).catch((error) => node.log.error({}, messageOf(error)));
+  await node.identity.sealUnder(unlockKey).catch(report);
   return server;
 }
 
