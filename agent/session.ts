@@ -288,10 +288,7 @@ export class Session {
     attempt.assignments = attempt.client.assignments(sessionId, {
       onMessage: (message) => {
         if (attempt.hasEnded || worker.apply(message)) return;
-        log.warn(
-          { manager: attempt.client.address },
-          'an assignment message is missing: requesting all assignments',
-        );
+        log.warn({ manager: attempt.client.address }, 'an assignment message is missing: resyncing');
         attempt.assignments?.cancel();
         this.#assign(attempt, sessionId);
       },

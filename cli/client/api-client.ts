@@ -242,7 +242,7 @@ function reasonOf({ code, message }: Error & { code?: string }, host: Host): str
     const advice = isService(host)
       ? 'See "systemctl status shoald" and start it with "systemctl start shoald"'
       : 'Start it with "shoald"';
-    return `nothing listens there. Is shoald running? ${advice}, or name another daemon with -H or SHOAL_HOST`;
+    return `nothing listens there. Is shoald running? ${advice}, or select another daemon with -H or SHOAL_HOST`;
   }
   if (code === 'EACCES')
     return 'permission denied. Run as root, or as a member of the group that owns the socket';

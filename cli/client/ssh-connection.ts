@@ -68,10 +68,7 @@ function connectBySsh({ destination, port }: SshHost): Duplex {
   child.once('error', (error) => stream.destroy(new Error(`ssh can't be started: ${error.message}`)));
   child.once('close', (status) => {
     if (status === 0) stream.push(null);
-    else
-      void errors.then((text) =>
-        stream.destroy(new Error(text.trim() || `ssh exited with status ${status}`)),
-      );
+    else void errors.then((text) => stream.destroy(new Error(text.trim() || `ssh exit status ${status}`)));
   });
   stream.once('close', () => child.kill());
   // An agent expects these methods of a socket. An idle connection must not keep this process running; ssh ends with

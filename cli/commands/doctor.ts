@@ -1,4 +1,4 @@
-/** shoal doctor: what will cause trouble in the cluster, with the commands against it. */
+/** shoal doctor: finds problems in the cluster and shows how to fix them. */
 
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';

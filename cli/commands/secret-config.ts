@@ -62,7 +62,7 @@ interface VersionAnswer {
 
 const rotationWords: Record<VersionAnswer['Services'][number]['Rotation'], string> = {
   restart: 'its tasks are replaced in a rolling update',
-  signal: 'its files change in the running tasks, which are signalled',
+  signal: 'its running tasks get the new files and a signal',
   none: 'keeps its version (shoal.rotate=none)',
   'next-run': 'a job: its next run gets the new version',
 };

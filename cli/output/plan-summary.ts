@@ -16,7 +16,7 @@ export function printServices(services: readonly PlannedService[]): void {
       print(`    starts ${Task}${Reason === '' ? ` on ${Node}` : `, which waits: ${Reason}`}`);
     }
     if (service.Stopped > 0) print(`    stops ${tasks(service.Stopped)}`);
-    if (service.Action === 'update') print(`    leaves ${tasks(service.Untouched)} as they are`);
+    if (service.Action === 'update') print(`    leaves ${tasks(service.Untouched)} unchanged`);
   }
 }
 

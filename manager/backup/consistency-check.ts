@@ -57,12 +57,9 @@ async function clusterFaults(cluster: Cluster, now: number, random: Random): Pro
   const root = cluster.TLSInfo.TrustRoot;
   for (const [role, token] of Object.entries(cluster.JoinTokens)) {
     try {
-      if (parseJoinToken(token).rootDigest !== rootDigestOf(root))
-        throw new Error('it belongs to another root certificate');
+      if (parseJoinToken(token).rootDigest !== rootDigestOf(root)) throw new Error('the digests differ');
     } catch (error) {
-      faults.push(
-        `the ${role} join token does not match the cluster's root certificate: ${messageOf(error)}`,
-      );
+      faults.push(`the ${role} join token does not match the root certificate: ${messageOf(error)}`);
     }
   }
   try {
@@ -71,8 +68,7 @@ async function clusterFaults(cluster: Cluster, now: number, random: Random): Pro
       { nodeId: 'rehearsal' as NodeId, role: 'manager' },
       { now, random },
     );
-    if (!leadsToRoots(issued.identity.certificatePem, root))
-      throw new Error('it does not belong to the root certificate');
+    if (!leadsToRoots(issued.identity.certificatePem, root)) throw new Error('it is from another CA');
   } catch (error) {
     faults.push(`the CA's key cannot sign certificates that the nodes trust: ${messageOf(error)}`);
   }

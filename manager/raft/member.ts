@@ -230,7 +230,7 @@ export class RaftMember implements RaftNode {
       if (clock.monotonicMs() >= deadlineMs) {
         throw new ShoalError(
           'timeout',
-          'no other manager took over the leadership in time; this one still leads',
+          'no other manager took over the leadership in time; this manager is still the leader',
         );
       }
       await this.#waitForChange(deadlineMs);

@@ -366,7 +366,7 @@ export class ReadyLoop {
     else
       log.error(
         { problem: error.message },
-        'the disk has no space for the Raft log; this manager continues as soon as there is some',
+        'the disk has no space for the Raft log; this manager continues as soon as space is available',
       );
     events.blocked(error);
   }

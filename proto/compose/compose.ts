@@ -62,7 +62,7 @@ export function parseCompose(
   const trees = input.files.map(({ path, content }) => {
     const tree = readTree(path, content, input.environment, problems);
     if (tree && tree.kind !== 'map')
-      problems.error(tree.at, [], 'a compose file is a map with services in it');
+      problems.error(tree.at, [], 'a compose file must be a map that contains services');
     return tree && canonicalTree(tree);
   });
   throwErrors(problems);
@@ -110,7 +110,7 @@ export function compileCompose(input: ComposeInput, stackName: string): Compiled
   const parsed = parseCompose(input);
   const scope = new Scope({ ...input, stackName, resolve: (name) => resolvePath(input, name) }, parsed);
   const entries = Object.entries(parsed.file.services ?? {});
-  if (entries.length === 0) scope.error(['services'], 'no services: a stack has at least one');
+  if (entries.length === 0) scope.error(['services'], 'no services: a stack needs at least one');
   if (parsed.file.name !== undefined && parsed.file.name !== stackName) {
     scope.warn(['name'], `ignored: the stack is deployed as ${stackName}`);
   }
@@ -136,7 +136,7 @@ const maximumErrors = 50;
 
 function throwErrors({ errors }: ProblemList): void {
   if (errors.length === 0) return;
-  const remaining = errors.length > maximumErrors ? [`and ${errors.length - maximumErrors} errors more`] : [];
+  const remaining = errors.length > maximumErrors ? [`and ${errors.length - maximumErrors} more errors`] : [];
   throw new ShoalError('invalid-argument', [...errors.slice(0, maximumErrors), ...remaining].join('\n'));
 }
 
@@ -145,7 +145,7 @@ export function checkStackName(name: string): void {
   if (/^[a-zA-Z0-9](?:[a-zA-Z0-9_-]*[a-zA-Z0-9])?$/.test(name)) return;
   throw new ShoalError(
     'invalid-argument',
-    `invalid stack name ${JSON.stringify(name)}: letters, digits, - and _ only, the first and the last a letter or digit`,
+    `invalid stack name ${JSON.stringify(name)}: letters, digits, - and _ only, starting and ending with a letter or digit`,
   );
 }
 

@@ -35,7 +35,7 @@ export function gpuReservationOf(
     if (driver !== undefined && driver !== 'nvidia')
       report('driver', `must be nvidia, not ${JSON.stringify(driver)}`);
     if (ids !== undefined) {
-      report('device_ids', 'give their number (count): the scheduler chooses among the GPUs of the nodes');
+      report('device_ids', 'set count instead: the scheduler chooses among the GPUs of the nodes');
     } else if (typeof count === 'number' && count > 0) sum += count;
     else report('count', 'must be a number: "all" can\'t be scheduled');
   }

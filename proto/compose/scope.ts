@@ -156,12 +156,12 @@ export class Scope {
     const longest = isData ? 64 : 63;
     const isMadeUp = name === `${this.stackName}_${String(path.at(-1))}`;
     const origin = isMadeUp ? ` (the stack's name, _ and ${String(path.at(-1))})` : '';
-    const otherwise = kind === 'service' ? '' : isMadeUp ? ', or give it a name of its own with name:' : '';
+    const otherwise = kind === 'service' ? '' : isMadeUp ? ', or set another name with name:' : '';
     if (name.length > longest) {
-      const message = `the ${kind}'s name ${name}${origin} has ${name.length} characters, and ${longest} are the most`;
+      const message = `the ${kind}'s name ${name}${origin} has ${name.length} characters, but the maximum is ${longest}`;
       this.error(path, `${message}: shorten it${otherwise}`);
     } else if (!(isData ? /^[a-z\d]([\w.-]*[a-z\d])?$/i : /^[a-z\d]([\w-]*[a-z\d])?$/i).test(name)) {
-      const characters = `letters, digits, -${isData ? ', .' : ''} and _, the first and the last a letter or digit`;
+      const characters = `letters, digits, -${isData ? ', .' : ''} and _, starting and ending with a letter or digit`;
       this.error(path, `the ${kind}'s name ${name}${origin} is not valid: use ${characters}${otherwise}`);
     }
   }

@@ -30,10 +30,7 @@ export function parseConstraints(expressions: readonly string[] | undefined): Co
 function parseConstraint(expression: string): Constraint {
   const operator = operators.find((candidate) => expression.includes(candidate));
   if (operator === undefined) {
-    throw invalid(
-      expression,
-      `it needs one of the operators ${operators.join(', ')}, as in node.role==manager`,
-    );
+    throw invalid(expression, `it needs an operator: ${operators.join(', ')}, as in node.role==manager`);
   }
   const at = expression.indexOf(operator);
   const key = expression.slice(0, at).trim();

@@ -163,7 +163,7 @@ const wordForm = /"(?:\\.|[^"\\])*"|`[^`]*`|\(|\)|\||,|[^\s()|,"`]+/g;
 function readPipe(text: string, whole: string): Pipe {
   const words = text.match(wordForm) ?? [];
   const { pipe, end } = pipeFrom(words, 0, whole);
-  if (end < words.length) throw actionError(whole, `"${words[end]}" is not understood here`);
+  if (end < words.length) throw actionError(whole, `"${words[end]}" is not valid here`);
   return pipe;
 }
 
@@ -222,7 +222,7 @@ function operandOf(word: string, whole: string): Operand {
   if (name !== undefined) return { kind: 'variable', name, path: path!.split('.').slice(1) };
   if (/^[a-zA-Z]\w*$/.test(word))
     throw actionError(whole, `a function call used as an argument needs parentheses: (${word} …)`);
-  throw actionError(whole, `"${word}" is not understood here`);
+  throw actionError(whole, `"${word}" is not valid here`);
 }
 
 const escapes: Readonly<Record<string, string>> = { n: '\n', t: '\t', r: '\r' };

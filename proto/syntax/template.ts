@@ -173,7 +173,7 @@ class Filling {
     }
     const builtIn = Object.hasOwn(builtIns, command.name) ? builtIns[command.name] : undefined;
     if (builtIn === undefined)
-      throw actionError(pipe.text, `"${command.name}" is not understood here: there is no such function`);
+      throw actionError(pipe.text, `"${command.name}" is not valid here: there is no such function`);
     return builtIn(args, (reason) => actionError(pipe.text, `${command.name}: ${reason}`));
   }
 

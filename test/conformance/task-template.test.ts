@@ -296,7 +296,7 @@ describe('conformance: every field of a task template', () => {
     [
       'Mounts',
       { Mounts: [{ Type: 'volume', Source: '{{foo}}', Target: '/a' }] },
-      /ContainerSpec\.Mounts\[0\]\.Source: .*"foo" is not understood here/,
+      /ContainerSpec\.Mounts\[0\]\.Source: .*"foo" is not valid here/,
     ],
   ];
   for (const [what, container, words] of badTemplates) {

@@ -140,7 +140,7 @@ export function replacement(view: View, node: ClusterNode, replaced: ClusterNode
     refuse(`${name} is ${node.Status.State} and would not catch up; it must be ready`);
   }
   if (node.Description.Engine.Labels[engineIdLabel] === undefined) {
-    refuse(`${name} is a Docker Engine, which can be a worker only`);
+    refuse(`${name} is a Docker Engine, which can only be a worker`);
   }
   checkPromotion(view, node);
   const successor = view.list('node').find((one) => one.Private.Replaces === replaced.ID);

@@ -69,10 +69,10 @@ describe('lab: networks under faults', () => {
   /** Restarts engines where a node's problems say so, as an operator does. */
   async function startToldEngines(): Promise<void> {
     for (const host of lab.hosts) {
-      if (!(await problemsOf(host)).some((message) => /start the engine anew/.test(message))) continue;
+      if (!(await problemsOf(host)).some((message) => /restart the engine/.test(message))) continue;
       await lab.script('crash', host.name);
       await lab.script('start', host.name);
-      chaos.steps.push(`${host.name}: its engine is started anew, as its problem says`);
+      chaos.steps.push(`${host.name}: its engine is restarted, as its problem says`);
     }
   }
 

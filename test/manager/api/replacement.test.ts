@@ -72,7 +72,7 @@ describe('the replacement of a manager by a worker', () => {
     refused('m1', 'm2', /m1 is a manager already; demote m2 alone/);
     refused('w1', 'w2', /w2 is not a manager; promote w1 alone/);
     refused('gone', 'm1', /gone is down and would not catch up/);
-    refused('stock', 'm1', /stock is a Docker Engine, which can be a worker only/);
+    refused('stock', 'm1', /stock is a Docker Engine, which can only be a worker/);
     refused('w1', 'learner', /learner has no vote yet/);
   });
 

@@ -279,7 +279,7 @@ describe('backup: restored', function () {
     Object.assign(cluster, { Private, JoinTokens: other.cluster.JoinTokens });
     const { faults } = await verifyBackup({ ...backup, state: writtenAnew(store) }, context);
     assert.match(faults.join('\n'), /service db uses secret password, which is not in the backup/);
-    assert.match(faults.join('\n'), /the Worker join token does not match the cluster's root/);
+    assert.match(faults.join('\n'), /the Worker join token does not match the root/);
     assert.match(faults.join('\n'), /the CA's key cannot sign certificates that the nodes trust/);
     const empty = await verifyBackup({ ...backup, state: new Store().snapshot() }, context);
     assert.deepEqual(empty.faults, ['it contains no cluster']);

@@ -260,9 +260,9 @@ describe('compose: refusals that say what to write', () => {
     assert.deepEqual(
       complaints(() => compile(file)),
       [
-        "compose.yml:4: services.a.b: the service's name app_a.b (the stack's name, _ and a.b) is not valid: use letters, digits, - and _, the first and the last a letter or digit",
-        `compose.yml:5: configs.${key}: the config's name app_${key} (the stack's name, _ and ${key}) has 68 characters, and 64 are the most: shorten it, or give it a name of its own with name:`,
-        `compose.yml:5: configs.c: the config's name ${key}x has 65 characters, and 64 are the most: shorten it`,
+        "compose.yml:4: services.a.b: the service's name app_a.b (the stack's name, _ and a.b) is not valid: use letters, digits, - and _, starting and ending with a letter or digit",
+        `compose.yml:5: configs.${key}: the config's name app_${key} (the stack's name, _ and ${key}) has 68 characters, but the maximum is 64: shorten it, or set another name with name:`,
+        `compose.yml:5: configs.c: the config's name ${key}x has 65 characters, but the maximum is 64: shorten it`,
       ],
     );
   });

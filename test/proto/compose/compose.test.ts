@@ -212,7 +212,7 @@ describe('compose: errors have their line', () => {
     [
       web('deploy:', '  placement:', '    constraints:', '      - node.role==manager', '      - node=foo'),
       [
-        'compose.yml:8: services.web.deploy.placement.constraints[1]: invalid placement constraint "node=foo": it needs one of the operators ==, !=, as in node.role==manager',
+        'compose.yml:8: services.web.deploy.placement.constraints[1]: invalid placement constraint "node=foo": it needs an operator: ==, !=, as in node.role==manager',
       ],
     ],
     [
@@ -283,13 +283,13 @@ describe('compose: errors have their line', () => {
       ),
       [
         'compose.yml:8: services.web.deploy.resources.reservations.devices[0].count: must be a number: "all" can\'t be scheduled',
-        'compose.yml:9: services.web.deploy.resources.reservations.devices[1].device_ids: give their number (count): the scheduler chooses among the GPUs of the nodes',
+        'compose.yml:9: services.web.deploy.resources.reservations.devices[1].device_ids: set count instead: the scheduler chooses among the GPUs of the nodes',
         'compose.yml:10: services.web.deploy.resources.reservations.devices[2].capabilities: only GPUs can be reserved here ([gpu]): list other devices under devices',
         'compose.yml:10: services.web.deploy.resources.reservations.devices[2].driver: must be nvidia, not "x"',
       ],
     ],
-    ['- a', ['compose.yml:1: a compose file is a map with services in it']],
-    ['version: "3"', ['compose.yml:1: services: no services: a stack has at least one']],
+    ['- a', ['compose.yml:1: a compose file must be a map that contains services']],
+    ['version: "3"', ['compose.yml:1: services: no services: a stack needs at least one']],
   ];
   for (const [content, expected] of faults) {
     it(expected[0]!.slice(0, 100), () =>
@@ -372,7 +372,7 @@ describe('compose: errors have their line', () => {
     const lines = Array.from({ length: 1_000 }, (_, at) => `key${at}: 1`);
     const told = complaints(() => compile(web(...lines)));
     assert.equal(told.length, 51);
-    assert.equal(told.at(-1), 'and 950 errors more');
+    assert.equal(told.at(-1), 'and 950 more errors');
   });
 
   it('exponential aliases are stopped', () => {
