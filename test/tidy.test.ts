@@ -321,6 +321,20 @@ describe('tidy', () => {
     );
   });
 
+  it('files are written by durable-file.ts, but for those that need not last', () => {
+    const others = [
+      // They rename a file or a directory that is complete, and flush the directory.
+      /\/(certificate-files|left-swarms)\.ts$/,
+      // They write to a tmpfs, to /proc, an input of openssl, an empty file and the state of the simulated engine.
+      /\/(secret-files|stale-containers|process-name|credential-files|access\/user|shoald-program)\.ts$/,
+    ];
+    const wrong = sources
+      .filter((file) => /\b(writeFile|rename|fsync)(Sync)?\(|\bcreateWriteStream\(/.test(code(file)))
+      .filter(({ path }) => !path.startsWith('deploy/') && !others.some((pattern) => pattern.test(path)))
+      .map(({ path }) => path);
+    assert.deepEqual(wrong, ['proto/runtime/durable-file.ts']);
+  });
+
   it('names no junk drawer', () => {
     const wrong = files.filter((file) => /(^|\/)(utils?|helpers?|common|misc)(\/|\.ts$)/.test(file.path));
     assert.deepEqual(

@@ -4,6 +4,7 @@ import { type Command, Option } from 'commander';
 import type { IssuedResponse, UserResponse } from '../../../proto/api/users.ts';
 import { hostGrants, sharedKinds, type UserRole, userRoles } from '../../../proto/objects/access.ts';
 import { newTokenSecret } from '../../../proto/pki/credentials.ts';
+import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, collect, listOptions } from '../../client/command-context.ts';
 import { parseDuration } from '../../flags/value-parsers.ts';
@@ -92,7 +93,7 @@ async function issue(
   const issued = await withNewFiles(paths, () =>
     send({ Request: requestPem, Expiry, Endpoint: flags.endpoint }),
   );
-  writeFileSync(output, dockerContext(issued, keyPem));
+  await replaceFile(output, dockerContext(issued, keyPem));
   print(
     `Wrote ${output}: the key of user ${name} for tcp://${issued.Endpoint}, valid until ${issued.ExpiresAt.slice(0, 10)}.`,
   );
@@ -101,7 +102,7 @@ async function issue(
   );
   if (browser) {
     const password = newTokenSecret(realRandom);
-    writeFileSync(browser, browserFile(issued, keyPem, password));
+    await replaceFile(browser, browserFile(issued, keyPem, password));
     print(`\nWrote ${browser} for a browser. Its password is ${password}`);
   }
   for (const warning of issued.Warnings) printNote(`Warning: ${warning}`);

@@ -142,13 +142,13 @@ describe('a manager that leaves', function () {
       join('raft', readdirSync(path('raft')).find((name) => name.startsWith(kind))!),
     );
     const withDigit = (bytes: Buffer) =>
-      Buffer.concat([bytes.subarray(0, 7), Buffer.from('2'), bytes.subarray(8)]);
+      Buffer.concat([bytes.subarray(0, 7), Buffer.from('9'), bytes.subarray(8)]);
     const withFormat = (bytes: Buffer) =>
-      Buffer.from(JSON.stringify({ ...JSON.parse(String(bytes)), format: 2 }));
+      Buffer.from(JSON.stringify({ ...JSON.parse(String(bytes)), format: 9 }));
     const cases: [string, (bytes: Buffer) => Uint8Array][] = [
       [segment, withDigit],
       [snapshot, withDigit],
-      [join('raft', 'data-keys'), (bytes) => pack({ ...unpack(bytes), format: 2 })],
+      [join('raft', 'data-keys'), (bytes) => pack({ ...unpack(bytes), format: 9 })],
       ['node.json', withFormat],
       [join('agent', 'format.json'), withFormat],
     ];
@@ -165,7 +165,7 @@ describe('a manager that leaves', function () {
       for (const command of ['node ls', 'swarm leave'])
         assert.match(
           await refused(...command.split(' ')),
-          /has format 2, and this shoald reads formats up to 1/,
+          /has format 9, and this shoald reads formats up to [12]:/,
         );
       assert.equal(fingerprint(manager.dataDir), before, name);
     }
