@@ -1,4 +1,5 @@
 /** What an agent gets from its daemon. */
+import type { NetworkCauses } from '../proto/objects/node-labels.ts';
 import type { GenericResource, TLSInfo } from '../proto/objects/objects.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
 import type { ShoalError } from '../proto/runtime/errors.ts';
@@ -72,6 +73,7 @@ export interface AgentOptions {
   readonly onProgrammed?: (tookMs: number) => void;
   /** Why this node has no networks between hosts; absent where it has them, or they are not wanted. */
   readonly dataPlaneMissing?: string | undefined;
+  readonly networkCauses?: NetworkCauses | undefined;
   /** Set where a proxy answers published ports instead; `limits`: what that can't do, in words. */
   readonly proxy?: { readonly limits: string };
   /** Replacements for gRPC, the task store on disk and the files in memory. */

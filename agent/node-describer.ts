@@ -2,9 +2,11 @@
 import {
   daemonVersionLabel,
   dataPathLabel,
+  dataPlaneCauseLabel,
   dataPlaneLabel,
   dataPlaneLimitsLabel,
   dataPlaneMissingLabel,
+  encryptionCauseLabel,
   encryptionLabel,
   encryptionMissingLabel,
   engineDiskLabel,
@@ -105,7 +107,7 @@ export class NodeDescriber {
   }
 
   #labels(): Record<string, string> {
-    const { dataPathAddress, dataPlane, dataPlaneMissing, proxy } = this.#options;
+    const { dataPathAddress, dataPlane, dataPlaneMissing, networkCauses, proxy } = this.#options;
     const own = {
       // Managers also recognize our agents by this label, so it is set even before the engine has answered.
       [engineIdLabel]: this.#engine?.engineId ?? '',
@@ -118,6 +120,8 @@ export class NodeDescriber {
       [encryptionMissingLabel]: dataPlane?.encryptionMissing,
       [dataPlaneLimitsLabel]: dataPlane?.limits ?? proxy?.limits,
       [dataPlaneMissingLabel]: dataPlaneMissing,
+      [dataPlaneCauseLabel]: networkCauses?.dataPlane,
+      [encryptionCauseLabel]: networkCauses?.encryption,
       [dataPathLabel]: dataPathAddress,
     };
     const labels = { ...this.#engine?.labels };

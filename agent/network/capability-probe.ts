@@ -3,9 +3,11 @@
  * process of a network namespace may have it: it listens on an abstract socket, which the kernel releases
  * however the process ends.
  */
+
 import { createServer, type Server } from 'node:net';
+import type { NetworkCause } from '../../proto/objects/node-labels.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import type { Kernel } from './kernel/kernel.ts';
+import { isNotInstalled, type Kernel } from './kernel/kernel.ts';
 import type { TcpTimeouts } from './nftables/conntrack-timeouts.ts';
 import type { RulesetOptions } from './nftables/ruleset.ts';
 
@@ -26,8 +28,13 @@ export type DataPlaneProbe =
       readonly limits: string | undefined;
       readonly rules: KernelRules;
     }
-  /** `isTaken`: another daemon of this host has the data plane and its ports. */
-  | { readonly kind: 'impossible'; readonly reason: string; readonly isTaken: boolean };
+  | ({ readonly kind: 'impossible' } & NetworkLack);
+
+/** What a host lacks, for programs and for users. */
+export interface NetworkLack {
+  readonly cause: NetworkCause;
+  readonly reason: string;
+}
 
 /** Which optional kernel features rules may use. */
 export type KernelRules = Pick<RulesetOptions, 'lacksBridgeFilter' | 'tcpTimeouts'>;
@@ -37,15 +44,15 @@ export async function probeDataPlane(kernel: Kernel): Promise<DataPlaneProbe> {
   const lock = await acquireLock();
   if (lock === undefined) {
     const reason = 'another shoald of this host provides the networks between hosts';
-    return { kind: 'impossible', reason, isTaken: true };
+    return { kind: 'impossible', cause: 'other-daemon', reason };
   }
-  const reason = await missingFeature(kernel);
-  if (reason === undefined) {
+  const lack = await missingFeature(kernel);
+  if (lack === undefined) {
     const rules = await kernelRulesOf(kernel);
     return { kind: 'possible', lock, limits: limitsOf(rules), rules };
   }
   lock.close();
-  return { kind: 'impossible', reason, isTaken: false };
+  return { kind: 'impossible', ...lack };
 }
 
 function acquireLock(): Promise<Server | undefined> {
@@ -57,12 +64,15 @@ function acquireLock(): Promise<Server | undefined> {
   });
 }
 
-async function missingFeature(kernel: Kernel): Promise<string | undefined> {
-  if (process.getuid?.() !== 0) return 'shoald does not run as root';
+async function missingFeature(kernel: Kernel): Promise<NetworkLack | undefined> {
+  if (process.getuid?.() !== 0) return { cause: 'not-root', reason: 'shoald does not run as root' };
   try {
     await kernel.nft(['add table inet shoal_trial', ...publishedPort, 'delete table inet shoal_trial']);
   } catch (error) {
-    return `nftables can't be used (install nftables 1.0.2 or newer): ${messageOf(error)}`;
+    return {
+      cause: 'nftables',
+      reason: `nftables can't be used (install nftables 1.0.2 or newer): ${messageOf(error)}`,
+    };
   }
   // A process that was killed during its test left this interface; the lock ensures that no other one is
   // testing now.
@@ -73,7 +83,8 @@ async function missingFeature(kernel: Kernel): Promise<string | undefined> {
       `link delete ${testInterface}`,
     ]);
   } catch (error) {
-    return `the kernel can't create vxlan interfaces: ${messageOf(error)}`;
+    const cause = isNotInstalled(error) ? 'iproute2' : 'vxlan';
+    return { cause, reason: `the kernel can't create vxlan interfaces: ${messageOf(error)}` };
   }
   return undefined;
 }

@@ -10,8 +10,8 @@ import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
 import { containerOf, stopGraceMs } from '../engine/container-spec.ts';
 import type { ContainerAction, ContainerState } from '../engine/engine.ts';
+import { isMissingNetwork } from '../engine/network-refusals.ts';
 import { type AgentStatus, desiredOf, type WireTask } from '../message-conversion.ts';
-import { isMissingNetwork } from '../network/bridge/bridge-plan.ts';
 import {
   createContainer,
   type PreparationOptions,

@@ -1,8 +1,10 @@
 /** Which networks between hosts this host's kernel supports: tested once, when the daemon starts. */
+
 import type { AgentOptions } from '../../agent/agent.ts';
-import { type KernelRules, probeDataPlane } from '../../agent/network/capability-probe.ts';
+import type { NetworkLack } from '../../agent/network/capability-probe.ts';
+import { probeDataPlane } from '../../agent/network/capability-probe.ts';
 import { Kernel } from '../../agent/network/kernel/kernel.ts';
-import { type EncryptionKind, probeEncryption } from '../../agent/network/overlay/wireguard-keys.ts';
+import { probeEncryption } from '../../agent/network/overlay/wireguard-keys.ts';
 import type { Log } from '../../proto/runtime/runtime.ts';
 import { parseDuration } from '../flags/value-parsers.ts';
 import { UsageError } from '../usage-error.ts';
@@ -12,29 +14,21 @@ import type { Flags } from './daemon-flags.ts';
 const nanosecondsPerMs = 1e6;
 const minRotationMs = 1000;
 
-export type HostNetwork =
-  | {
-      readonly kind: 'possible';
-      readonly kernel: Kernel;
-      readonly encryption: { readonly kind: EncryptionKind; readonly rotateEveryMs: number } | undefined;
-      /** Why it can't encrypt; undefined where it can. */
-      readonly encryptionMissing?: string;
-      readonly limits: string | undefined;
-      readonly rules: KernelRules;
-    }
-  /** No networks between hosts; a proxy answers published ports. */
-  | { readonly kind: 'proxy'; readonly reason: string }
-  /** reason: undefined with a simulated engine. */
-  | { readonly kind: 'none'; readonly reason: string | undefined };
+/** The agent's options for the networks of this host. */
+export type HostNetwork = Pick<AgentOptions, 'dataPlaneMissing' | 'proxy' | 'networkCauses'> & {
+  readonly dataPlane?: Omit<NonNullable<AgentOptions['dataPlane']>, 'local'>;
+};
 
 const proxyLimits =
   "ports published in ingress mode are served by a TCP proxy in shoald: UDP is not supported, tasks see a node's address instead of the client's, connections close when shoald exits, and networks do not reach other hosts";
 
 /** Tests the kernel. Logs the reason for what it lacks. */
 export async function probeHostNetwork(flags: Flags, log: Log): Promise<HostNetwork> {
-  if (flags.engine === 'simulated') return { kind: 'none', reason: undefined };
-  if (flags.dataPlane === 'off') return { kind: 'none', reason: 'shoald runs with --data-plane off' };
-  if (flags.dataPlane === 'proxy') return { kind: 'proxy', reason: 'shoald runs with --data-plane proxy' };
+  if (flags.engine === 'simulated') return {};
+  if (flags.dataPlane === 'off' || flags.dataPlane === 'proxy') {
+    const reason = `shoald runs with --data-plane ${flags.dataPlane}`;
+    return withoutDataPlane({ cause: 'configured', reason }, flags.dataPlane === 'proxy');
+  }
   const rotateEveryMs =
     parseDuration(flags.dataPathKeyRotation, '--data-path-key-rotation') / nanosecondsPerMs;
   if (rotateEveryMs < minRotationMs) {
@@ -46,28 +40,31 @@ export async function probeHostNetwork(flags: Flags, log: Log): Promise<HostNetw
   const probe = await probeDataPlane(kernel);
   if (probe.kind === 'impossible') {
     log.warn({ reason: probe.reason }, 'this node has no networks between hosts');
-    return { kind: probe.isTaken ? 'none' : 'proxy', reason: probe.reason };
+    // Another daemon has the published ports, too.
+    return withoutDataPlane(probe, probe.cause !== 'other-daemon');
   }
   const { limits, rules } = probe;
   if (limits !== undefined) log.warn({ reason: limits }, 'this node’s networks between hosts have limits');
   const encryption = await probeEncryption(kernel);
+  const cause = limits === undefined ? undefined : rules.lacksBridgeFilter ? 'br_netfilter' : 'ct-timeouts';
+  const plane = { kernel, limits, rules, namesProgram };
   if ('kind' in encryption) {
-    return { kind: 'possible', kernel, limits, rules, encryption: { kind: encryption.kind, rotateEveryMs } };
+    const dataPlane = { ...plane, encryption: { kind: encryption.kind, rotateEveryMs } };
+    return { dataPlane, networkCauses: { dataPlane: cause } };
   }
   log.info({ reason: encryption.reason }, 'this node cannot use encrypted networks');
-  const encryptionMissing = encryption.reason;
-  return { kind: 'possible', kernel, limits, rules, encryption: undefined, encryptionMissing };
+  const dataPlane = { ...plane, encryption: undefined, encryptionMissing: encryption.reason };
+  return { dataPlane, networkCauses: { dataPlane: cause, encryption: encryption.cause } };
+}
+
+/** `hasProxy`: a proxy answers published ports. */
+function withoutDataPlane({ cause, reason }: NetworkLack, hasProxy: boolean): HostNetwork {
+  const proxy = hasProxy ? { proxy: { limits: proxyLimits } } : {};
+  return { dataPlaneMissing: reason, networkCauses: { dataPlane: cause }, ...proxy };
 }
 
 /** The agent's options for these networks. `dataPathAddress`: source of vxlan packets; undefined: the host chooses. */
-export function agentNetwork(
-  network: HostNetwork | undefined,
-  dataPathAddress: string | undefined,
-): Pick<AgentOptions, 'dataPlane' | 'dataPlaneMissing' | 'proxy'> {
-  if (network === undefined) return {};
-  if (network.kind === 'none') return { dataPlaneMissing: network.reason };
-  if (network.kind === 'proxy') return { dataPlaneMissing: network.reason, proxy: { limits: proxyLimits } };
-  const { kernel, encryption, encryptionMissing, limits, rules } = network;
-  const local = dataPathAddress ?? '';
-  return { dataPlane: { kernel, local, encryption, encryptionMissing, limits, rules, namesProgram } };
+export function agentNetwork(network: HostNetwork | undefined, dataPathAddress: string | undefined) {
+  const { dataPlane, ...rest } = network ?? {};
+  return dataPlane ? { ...rest, dataPlane: { ...dataPlane, local: dataPathAddress ?? '' } } : rest;
 }

@@ -3,8 +3,10 @@
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import {
   daemonVersionLabel,
+  dataPlaneCauseLabel,
   dataPlaneLimitsLabel,
   dataPlaneMissingLabel,
+  encryptionCauseLabel,
   encryptionMissingLabel,
   engineDiskLabel,
   engineIdLabel,
@@ -15,7 +17,7 @@ import { type AgentCapability, hasCapability } from '../../proto/options/agent-c
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { type ExaminedNode, type ExaminedUser, type Finding, nameOf, someOf } from './finding.ts';
 import { hostFindings, userFindings } from './host-findings.ts';
-import { isIntended, networkRemedy } from './network-remedies.ts';
+import { networkRemedy } from './network-remedies.ts';
 
 /** The oldest engine that is tested. */
 const oldestEngine = [20, 10] as const;
@@ -164,11 +166,15 @@ function nodeFindings(node: ExaminedNode, isMeasured: boolean): Finding[] {
   const missing = labels[dataPlaneMissingLabel];
   const unencrypted = labels[encryptionMissingLabel];
   // The limits of a node without networks follow from that.
-  for (const lack of [
-    missing ? `no networks between hosts: ${missing}` : labels[dataPlaneLimitsLabel],
-    unencrypted && `no encrypted networks: ${unencrypted}`,
+  for (const [lack, cause] of [
+    [
+      missing ? `no networks between hosts: ${missing}` : labels[dataPlaneLimitsLabel],
+      labels[dataPlaneCauseLabel],
+    ],
+    [unencrypted && `no encrypted networks: ${unencrypted}`, labels[encryptionCauseLabel]],
   ]) {
-    if (lack && !isIntended(lack)) add(lack, networkRemedy(where, lack));
+    const remedy = lack && networkRemedy(where, lack, cause);
+    if (remedy) add(lack, remedy);
   }
   for (const { Message } of Problems) add(Message, `shoal node inspect --pretty ${where}`);
   return findings;

@@ -1,24 +1,38 @@
-/** The commands that give a host what its networks lack, by the reasons that agents of all versions report. Pure. */
+/** The commands that give a host what its networks lack. Pure. */
+import type { NetworkCause } from '../../proto/objects/node-labels.ts';
 
-/** The first that matches counts. */
-const commands: readonly (readonly [RegExp, string])[] = [
-  [/lacks br_netfilter/, 'modprobe br_netfilter'],
-  [/ip: the program is not installed/, 'apt-get install iproute2'],
-  [/can't create vxlan/, 'modprobe vxlan'],
-  [/nftables can't be used/, 'apt-get install nftables && modprobe nf_tables'],
-  [/wg is not installed/, 'apt-get install wireguard-tools'],
-  [/kernel has no WireGuard/, 'modprobe wireguard'],
-];
+const commands = new Map<string, string>([
+  ['br_netfilter', 'modprobe br_netfilter'],
+  ['iproute2', 'apt-get install iproute2'],
+  ['vxlan', 'modprobe vxlan'],
+  ['nftables', 'apt-get install nftables && modprobe nf_tables'],
+  ['wireguard-tools', 'apt-get install wireguard-tools'],
+  ['wireguard', 'modprobe wireguard'],
+] satisfies [NetworkCause, string][]);
 
-/** Whether the operator has set the node up this way. */
-export function isIntended(reason: string): boolean {
-  return /runs with --data-plane|another shoald of this host/.test(reason);
+/** Agents up to 0.2.0 report no cause, only one of these reasons. */
+function causeOfOlderAgent(reason: string): NetworkCause | undefined {
+  if (/runs with --data-plane|another shoald of this host/.test(reason)) return 'configured';
+  if (/lacks br_netfilter/.test(reason)) return 'br_netfilter';
+  if (/ip: the program is not installed/.test(reason)) return 'iproute2';
+  if (/can't create vxlan/.test(reason)) return 'vxlan';
+  if (/nftables can't be used/.test(reason)) return 'nftables';
+  if (/wg is not installed/.test(reason)) return 'wireguard-tools';
+  if (/kernel has no WireGuard/.test(reason)) return 'wireguard';
+  return /not run as root/.test(reason) ? 'not-root' : undefined;
 }
 
-export function networkRemedy(host: string, reason: string): string {
-  const command = commands.find(([pattern]) => pattern.test(reason))?.[1];
+/** Undefined when the operator has set the node up this way. */
+export function networkRemedy(
+  host: string,
+  reason: string,
+  reported: string | undefined,
+): string | undefined {
+  const cause = reported ?? causeOfOlderAgent(reason) ?? '';
+  if (cause === 'configured' || cause === 'other-daemon') return undefined;
+  const command = commands.get(cause);
   // The daemon tests the kernel when it starts.
   if (command) return `on ${host}: ${command} && systemctl restart shoald`;
-  if (/not run as root/.test(reason)) return `on ${host}: run shoald as root, or with --data-plane proxy`;
+  if (cause === 'not-root') return `on ${host}: run shoald as root, or with --data-plane proxy`;
   return `on ${host}: install a kernel and nftables that support it, and reboot`;
 }

@@ -96,8 +96,6 @@ function natFindings(where: string, { NetworksWithoutNat = [] }: HostCheck): Fin
 
 function untestedFindings(where: string, { ProbeError }: HostCheck): Finding[] {
   if (!ProbeError) return [];
-  const remedy = /nsenter: the program is not installed/.test(ProbeError)
-    ? `on ${where}: apt-get install util-linux`
-    : `run shoal doctor again; if the problem persists, on ${where}: journalctl -u shoald`;
+  const remedy = `run shoal doctor again; if the problem persists, on ${where}: journalctl -u shoald`;
   return [{ where, what: `not all networks of its tasks could be tested: ${ProbeError}`, remedy }];
 }

@@ -20,6 +20,25 @@ export const dataPlaneLimitsLabel = 'shoal.dataplane.limits';
 /** Label of our agents without networks between hosts: the reason. */
 export const dataPlaneMissingLabel = 'shoal.dataplane.missing';
 
+/** Why a node has no networks between hosts, or limited ones, or can't encrypt them. */
+export type NetworkCause =
+  | 'configured'
+  | 'other-daemon'
+  | 'not-root'
+  | 'nftables'
+  | 'iproute2'
+  | 'vxlan'
+  | 'br_netfilter'
+  | 'ct-timeouts'
+  | 'wireguard-tools'
+  | 'wireguard';
+
+export type NetworkCauses = Partial<Record<'dataPlane' | 'encryption', NetworkCause | undefined>>;
+
+/** Labels with the NetworkCause of the reasons above, for programs. Agents up to 0.2.0 don't have them. */
+export const dataPlaneCauseLabel = 'shoal.dataplane.cause';
+export const encryptionCauseLabel = 'shoal.dataplane.encryption.cause';
+
 /** Label of our agents in Engine.Labels while their engine does not answer: the reason. */
 export const engineUnavailableLabel = 'shoal.engine.unavailable';
 

@@ -6,10 +6,11 @@
  */
 
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
-import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { hostOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';
 import type { AttachedNetwork } from '../../engine/container-spec.ts';
 import type { EngineNetworkRequest } from '../../engine/engine.ts';
+import { conflictingBridgeIn } from '../../engine/network-refusals.ts';
 import type { WireAttachment, WireNetwork, WireTask } from '../../message-conversion.ts';
 import { bridgeName, type DesiredNetwork, type ReadyNetwork } from '../desired-state.ts';
 
@@ -262,14 +263,12 @@ export function bridgesOf(existing: readonly ExistingNetwork[]): Set<string> {
 /** The key of an error's details with the bridge that `staleNetworkIn` found. */
 export const staleNetworkDetail = 'remnant';
 
-const conflictPattern = /conflicts with network [0-9a-f]{64} \((shoal\d+)\): networks have /;
-
 /**
  * The stale bridge that `message`, an engine's rejection of a network, names: it belongs to a network that
  * the engine does not list. Bridges of `existing` networks are not stale.
  */
 export function staleNetworkIn(message: string, existing: readonly ExistingNetwork[]): string | undefined {
-  const [, bridge] = conflictPattern.exec(message) ?? [];
+  const bridge = conflictingBridgeIn(message);
   return bridge === undefined || bridgesOf(existing).has(bridge) ? undefined : bridge;
 }
 
@@ -280,11 +279,6 @@ export function networkIdsOf(task: WireTask): string[] {
   return wanted.attachments.flatMap(({ network }) =>
     network?.id !== undefined && isClusterNetwork(network) ? network.id : [],
   );
-}
-
-/** Whether the engine rejected a container because one of its networks does not exist. */
-export function isMissingNetwork(error: unknown): boolean {
-  return isShoalError(error) && /network .*not found/i.test(error.message);
 }
 
 /** Names of the engine's networks for cluster networks that are not among `usedIds`. */

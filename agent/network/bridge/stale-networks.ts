@@ -7,11 +7,13 @@
  * engine's files can't be removed, so it is recorded on disk and reported when the node leaves. In: the
  * engine's rejections. It never touches a bridge of a network that the engine lists.
  */
+
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isShoalError, messageOf } from '../../../proto/runtime/errors.ts';
 import { readRebuildableJsonFile, writeJsonFile } from '../../../proto/runtime/json-file.ts';
 import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
+import { placeholderIn } from '../../engine/network-refusals.ts';
 import type { Kernel } from '../kernel/kernel.ts';
 import { holderAlias } from '../overlay/vxlan-links.ts';
 import { staleNetworkDetail } from './bridge-plan.ts';
@@ -27,7 +29,6 @@ const retryMs = 30_000;
  * listens on its port.
  */
 const unusedPort = '9';
-const placeholderPattern = /existing interface (shoal\d+) is not a bridge/;
 
 export class StaleNetworks {
   readonly #kernel: Kernel;
@@ -87,7 +88,7 @@ export class StaleNetworks {
       await this.#addPlaceholder(staleBridge);
       return false;
     }
-    const [, placeholder] = placeholderPattern.exec(messageOf(error)) ?? [];
+    const placeholder = placeholderIn(messageOf(error));
     if (placeholder !== undefined) return this.#removePlaceholder(placeholder);
     return restoreEngineChains(this.#kernel, messageOf(error), this.#log);
   }
@@ -125,7 +126,7 @@ export class StaleNetworks {
 export function refusalMessage(name: string, error: unknown): string {
   const message = messageOf(error);
   const isStale = isShoalError(error) && error.details?.[staleNetworkDetail] !== undefined;
-  return isStale || placeholderPattern.test(message)
+  return isStale || placeholderIn(message) !== undefined
     ? `network ${name}: the engine was killed while it created a network and still has that network's bridge: restart the engine, then the network is created (${message})`
     : `network ${name}: ${message}`;
 }

@@ -3,8 +3,9 @@
  * settings and iptables of the host. In: commands that others decided on. Out: the tools' output. It decides
  * nothing and keeps no state. Errors: 'unavailable' with the tool's message and the first of the commands.
  */
+
 import { spawn } from 'node:child_process';
-import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { NftSession, withFailedCommand } from './nft-session.ts';
 import { ShellPool } from './shell-pool.ts';
 
@@ -106,7 +107,8 @@ export class Kernel {
     });
     const { code, output, errors } = ended;
     if (code === 0) return output;
-    if (code === notFoundCode && tool !== 'sh') throw toolError(tool, 'the program is not installed');
+    if (code === notFoundCode && tool !== 'sh')
+      throw toolError(tool, 'the program is not installed', { missing: tool });
     throw toolError(tool, `${errors.trim()} (exit ${code})`);
   }
 
@@ -170,6 +172,11 @@ function isMissing(error: unknown): boolean {
   return (error as NodeJS.ErrnoException).code === 'ENOENT';
 }
 
-function toolError(tool: Tool, reason: string): ShoalError {
-  return new ShoalError('unavailable', `${tool}: ${reason.slice(0, shownCharacters)}`);
+/** Whether `error` says that a program is not installed. */
+export function isNotInstalled(error: unknown): boolean {
+  return isShoalError(error) && error.details.missing !== undefined;
+}
+
+function toolError(tool: Tool, reason: string, details = {}): ShoalError {
+  return new ShoalError('unavailable', `${tool}: ${reason.slice(0, shownCharacters)}`, { details });
 }

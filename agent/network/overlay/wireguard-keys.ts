@@ -8,10 +8,12 @@
  * other nodes are told to send to it and start a handshake; when all have done so, packets are sent from it;
  * then the old one is removed.
  */
+
 import { createPrivateKey, createPublicKey, generateKeyPairSync } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
+import type { NetworkLack } from '../capability-probe.ts';
 import type { Kernel } from '../kernel/kernel.ts';
 import {
   configurationOf,
@@ -61,11 +63,11 @@ interface Pair {
  */
 export async function probeEncryption(
   kernel: Kernel,
-): Promise<{ readonly kind: EncryptionKind } | { readonly reason: string }> {
+): Promise<{ readonly kind: EncryptionKind } | NetworkLack> {
   try {
     await kernel.run('wg', ['--version']);
   } catch {
-    return { reason: 'the program wg is not installed (package wireguard-tools)' };
+    return { cause: 'wireguard-tools', reason: 'the program wg is not installed (package wireguard-tools)' };
   }
   // A process that was killed during its test left this interface.
   await kernel.ip([`link delete ${testInterface}`]).catch(() => {});
@@ -76,14 +78,17 @@ export async function probeEncryption(
     // Without kernel support the program is needed.
   }
   if (!existsSync('/dev/net/tun')) {
-    return { reason: 'the kernel has no WireGuard, and wireguard-go needs /dev/net/tun' };
+    return { cause: 'wireguard', reason: 'the kernel has no WireGuard, and wireguard-go needs /dev/net/tun' };
   }
   try {
     await startProgram(kernel, testInterface);
     await kernel.ip([`address add fd00::1/128 dev ${testInterface}`, `link delete ${testInterface}`]);
     return { kind: 'wireguard-go' };
   } catch (error) {
-    return { reason: `the kernel has no WireGuard, and wireguard-go can't be used: ${messageOf(error)}` };
+    return {
+      cause: 'wireguard',
+      reason: `the kernel has no WireGuard, and wireguard-go can't be used: ${messageOf(error)}`,
+    };
   }
 }
 

@@ -3,6 +3,7 @@
  * Out: what became of each part, or why nothing was sent. The container needs no shell and no tools, because a program of
  * ours (probe-program.ts) enters its network namespace and nothing else of it.
  */
+
 import { constants } from 'node:fs';
 import { open, readlink } from 'node:fs/promises';
 import { isIP } from 'node:net';
@@ -11,6 +12,7 @@ import type { NetworkProbe } from '../../../proto/generated/shoal/v1/NetworkProb
 import type { NetworkProbeResult } from '../../../proto/generated/shoal/v1/NetworkProbeResult.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Kernel } from '../kernel/kernel.ts';
+import { isNotInstalled } from '../kernel/kernel.ts';
 import type { ProbeOrder } from './probe-program.ts';
 
 const program = fileURLToPath(new URL('./probe-program.js', import.meta.url));
@@ -31,6 +33,7 @@ export async function runProbe(kernel: Kernel, probe: NetworkProbe): Promise<Net
     const output = await kernel.run('nsenter', [namespace, process.execPath, program, JSON.stringify(order)]);
     return JSON.parse(output) as NetworkProbeResult;
   } catch (error) {
+    if (isNotInstalled(error)) return { error: `${messageOf(error)}. Run "apt-get install util-linux"` };
     const isGone = pid !== 0 && (await readlink(`/proc/${pid}/ns/net`).then(() => false, isMissing));
     return isGone
       ? { error: 'the task’s process does not exist', task_gone: true }

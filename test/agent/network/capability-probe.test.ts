@@ -24,7 +24,7 @@ describe('the probe for a data plane', function () {
   const possible = async () => {
     const probe = await waitFor('the turn', 30_000, async () => {
       const one = await probeDataPlane(kernel);
-      return one.kind === 'impossible' && /another shoald/.test(one.reason) ? undefined : one;
+      return one.kind === 'impossible' && one.cause === 'other-daemon' ? undefined : one;
     });
     if (probe.kind === 'possible') probe.lock.close();
     return probe;

@@ -141,6 +141,15 @@ describe('shoal doctor', () => {
     assert.deepEqual(told([node('m1', 'manager', off)]), []);
   });
 
+  it('chooses the remedy for a node’s networks by the reported cause, whatever the reason says', () => {
+    const lacking =
+      (cause: string): Change =>
+      (one) =>
+        withLabel('shoal.dataplane.cause', cause)(withLabel('shoal.dataplane.missing', 'any text')(one));
+    assert.match(told([node('m1', 'manager', lacking('vxlan'))]).join(), /any text → on m1: modprobe vxlan/);
+    assert.deepEqual(told([node('m1', 'manager', lacking('configured'))]), []);
+  });
+
   it('judges what was measured on hosts', () => {
     const nodes = managers(3);
     const clock = (AheadMs: number, WithinMs = 1) => ({ Clock: { AheadMs, WithinMs } });
