@@ -1,9 +1,10 @@
 /** Metrics of services: their tasks, and how their updates go. Read from the store at each scrape. */
 import { Gauge, type Registry } from 'prom-client';
+import type { ServiceStatus } from '../proto/api/docker.ts';
 import type { Service } from '../proto/objects/objects.ts';
 import { isTerminal } from '../proto/objects/task-state.ts';
 import type { Clock } from '../proto/runtime/runtime.ts';
-import { downNodes, type ServiceStatus, statusOf } from './api/http/object-responses.ts';
+import { downNodes, statusOf } from './api/http/object-responses.ts';
 import { runInSlices } from './event-loop/time-slicing.ts';
 import type { Store } from './store/store.ts';
 

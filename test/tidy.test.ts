@@ -303,6 +303,14 @@ describe('tidy', () => {
     assert.deepEqual(wrong, []);
   });
 
+  it('only one function writes error responses, so that each has its code', () => {
+    const wrong = sources
+      .filter((file) => file.path.startsWith('manager/api/'))
+      .filter((file) => /(json|stringify)\(\{ message\b/.test(code(file)))
+      .map((file) => file.path);
+    assert.deepEqual(wrong, []);
+  });
+
   it('the page never turns text into markup', () => {
     const markup = /innerHTML|outerHTML|insertAdjacentHTML|document\.write|srcdoc/i;
     assert.deepEqual(

@@ -13,8 +13,8 @@ import {
 } from '../engine/container-spec.ts';
 import { createdContainer } from '../engine/created-container.ts';
 import type { ContainerRequest, ContainerState, Engine } from '../engine/engine.ts';
+import { isMissingNetwork } from '../engine/network-refusals.ts';
 import type { WireTask } from '../message-conversion.ts';
-import { isMissingNetwork } from '../network/bridge/bridge-plan.ts';
 import type { TaskNetworks } from '../network/bridge/task-networks.ts';
 import { hostsFile } from './hosts-file.ts';
 import type { ProgressReporter } from './progress-reporter.ts';

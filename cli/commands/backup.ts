@@ -1,8 +1,10 @@
 /** shoal backup: saves the whole cluster in one encrypted file, verifies such files and restores them. */
+
 import { existsSync, readFileSync } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
 import type { Command } from 'commander';
 import type { ConsistencyReport } from '../../manager/backup-verification.ts';
+import type { Info } from '../../proto/api/docker.ts';
 import {
   type Backup,
   newBackupKey,
@@ -216,9 +218,7 @@ function addRestore(backup: Command, context: Context): void {
         },
         { [keyHeader]: Buffer.from(made.key, 'utf8').toString('base64') },
       );
-      const info = await client.get<{
-        Swarm: { NodeAddr: string; RemoteManagers: { Addr: string }[] | null };
-      }>('/info');
+      const info = await client.get<Info>('/info');
       const address = info.Swarm.RemoteManagers?.[0]?.Addr ?? `${info.Swarm.NodeAddr}:2377`;
       const cluster = await client.get<Cluster>('/swarm');
       print(`Cluster ${made.head.clusterId} as of ${made.head.createdAt} is restored; this node (${nodeId}) is its only manager.

@@ -2,26 +2,22 @@
 
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
+import type { Info, ListedNode } from '../../proto/api/docker.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import type { Service } from '../../proto/objects/objects.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
-import type { ExaminedNode, ExaminedUser, Finding } from '../diagnosis/finding.ts';
+import type { ExaminedUser, Finding } from '../diagnosis/finding.ts';
 import { examine, uncheckedNote } from '../diagnosis/findings.ts';
-import { type AskedNode, machineFindings, ownAddressFindings } from '../diagnosis/machine-findings.ts';
+import { machineFindings, ownAddressFindings } from '../diagnosis/machine-findings.ts';
 import { type ExaminedNetwork, subnetFindings } from '../diagnosis/subnet-findings.ts';
 import { parseChoice } from '../flags/value-parsers.ts';
 import { print, printExact, printNote } from '../output/output.ts';
 
 const renewalWaitMs = 20_000;
 const renewalPollMs = 1_000;
-
-interface Info {
-  readonly Swarm?: AskedNode;
-  readonly SystemTime?: string;
-}
 
 interface Report {
   readonly findings: readonly Finding[];
@@ -65,7 +61,7 @@ async function reportOf(client: ApiClient): Promise<Report> {
 
 async function clusterReportOf(client: ApiClient, asked: Promise<Info | undefined>): Promise<Report> {
   const [nodes, services, checks, users, networks, info] = await Promise.all([
-    client.get<ExaminedNode[]>('/nodes'),
+    client.get<ListedNode[]>('/nodes'),
     client.get<Service[]>('/services'),
     client.get<HostChecks>('/swarm/checks').catch(messageOf),
     // Only admins may list them.

@@ -1,7 +1,9 @@
 /** shoal node: the machines of the cluster. */
+
 import { isDeepStrictEqual } from 'node:util';
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
+import type { Info, ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
 import {
   daemonVersionLabel,
   dataPlaneLabel,
@@ -12,7 +14,7 @@ import {
   engineIdLabel,
   engineUnavailableLabel,
 } from '../../proto/objects/node-labels.ts';
-import type { ClusterNode, NodeProblem, NodeSpec } from '../../proto/objects/objects.ts';
+import type { NodeSpec, TLSInfo } from '../../proto/objects/objects.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { type Context, collect, filterQuery, forEach, listOptions } from '../client/command-context.ts';
 import { parseChoice, parseLabels } from '../flags/value-parsers.ts';
@@ -24,10 +26,6 @@ import { binarySize, capital, naturalOrder } from '../output/value-text.ts';
 import { UsageError } from '../usage-error.ts';
 import { addDrain } from './service/drain-rebalance.ts';
 import { printWarnings } from './service/service-edit.ts';
-
-type ListedNode = Omit<ClusterNode, 'Private' | 'Problems'> & {
-  readonly Problems?: readonly (NodeProblem & { readonly Network?: string; readonly Service?: string })[];
-};
 
 /** Adds the noun with its verbs. */
 export function addNodeCommands(program: Command, context: Context): void {
@@ -62,7 +60,7 @@ function addList(node: Command, context: Context): void {
     .action(async (flags: ListOptions & { filter?: string[] }) => {
       const client = context.client();
       const nodes = await client.get<ListedNode[]>('/nodes', { filters: filterQuery(flags.filter) });
-      const { Swarm } = await client.get<{ Swarm: SwarmState }>('/info');
+      const { Swarm } = await client.get<Info>('/info');
       nodes.sort(
         (a, b) => naturalOrder(a.Description.Hostname, b.Description.Hostname) || a.ID.localeCompare(b.ID),
       );
@@ -72,19 +70,13 @@ function addList(node: Command, context: Context): void {
     });
 }
 
-interface SwarmState {
-  readonly NodeID: string;
-  readonly Cluster?: { readonly TLSInfo: TlsInfo };
-}
-type TlsInfo = ListedNode['Description']['TLSInfo'];
-
 /** Whether the node's certificate is from the cluster's present root. */
-function tlsStatus(node: TlsInfo | undefined, cluster: TlsInfo | undefined): string {
+function tlsStatus(node: TLSInfo | undefined, cluster: TLSInfo | undefined): string {
   if (!node?.TrustRoot || !cluster?.TrustRoot) return 'Unknown';
   return isDeepStrictEqual(node, cluster) ? 'Ready' : 'Needs Rotation';
 }
 
-function columns({ NodeID: selfId, Cluster }: SwarmState): Column<ListedNode>[] {
+function columns({ NodeID: selfId, Cluster }: SwarmInfo): Column<ListedNode>[] {
   return [
     {
       heading: 'ID',

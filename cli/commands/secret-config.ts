@@ -1,7 +1,9 @@
 /** shoal secret and config: files for the containers of services. */
+
 import { readFileSync } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
 import type { Command } from 'commander';
+import type { Secret } from '../../proto/objects/objects.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Context, collect, filterQuery, forEach, listOptions } from '../client/command-context.ts';
 import { parseLabels } from '../flags/value-parsers.ts';
@@ -11,13 +13,6 @@ import { type Column, type ListOptions, labelsColumn, print, printList } from '.
 import { ago, naturalOrder } from '../output/value-text.ts';
 import { refuseFlags } from '../usage-error.ts';
 import { type WaitFlags, waitForConvergence, waitOptions } from './service/service-edit.ts';
-
-interface FileObject {
-  ID: string;
-  CreatedAt: string;
-  UpdatedAt: string;
-  Spec: { Name: string; Labels: Record<string, string>; Driver?: { Name: string } };
-}
 
 /** Adds the nouns secret and config, which have the same verbs. */
 export function addSecretConfigCommands(program: Command, context: Context, kind: 'secret' | 'config'): void {
@@ -43,9 +38,7 @@ export function addSecretConfigCommands(program: Command, context: Context, kind
   listOptions(noun.command('ls').alias('list').description(`list ${kind}s`))
     .option('-f, --filter <filter>', 'filter by id, name or label (key=value)', collect)
     .action(async (flags: ListOptions & { filter?: string[] }) => {
-      const found = await context
-        .client()
-        .get<FileObject[]>(`/${kind}s`, { filters: filterQuery(flags.filter) });
+      const found = await context.client().get<Secret[]>(`/${kind}s`, { filters: filterQuery(flags.filter) });
       found.sort((a, b) => naturalOrder(a.Spec.Name, b.Spec.Name));
       printList(found, fileColumns(kind, context.clock.now()), (row) => row.ID, flags);
     });
@@ -102,8 +95,8 @@ async function readData(kind: string, path: string): Promise<Buffer> {
   }
 }
 
-function fileColumns(kind: 'secret' | 'config', nowMs: number): Column<FileObject>[] {
-  const driver: Column<FileObject> = {
+function fileColumns(kind: 'secret' | 'config', nowMs: number): Column<Secret>[] {
+  const driver: Column<Secret> = {
     heading: 'DRIVER',
     field: 'Driver',
     value: (row) => row.Spec.Driver?.Name ?? '',
@@ -120,7 +113,7 @@ function fileColumns(kind: 'secret' | 'config', nowMs: number): Column<FileObjec
 
 function prettyFile(
   kind: 'secret' | 'config',
-  object: FileObject & { Spec: { Data?: string } },
+  object: Secret & { Spec: { Data?: string } },
   nowMs: number,
 ): string {
   const { Name, Labels, Data } = object.Spec;
@@ -147,7 +140,7 @@ function addInspect(noun: Command, context: Context, kind: 'secret' | 'config'):
   inspectOptions(command, true).action((names: string[], flags: InspectFlags) =>
     inspect(names, flags, {
       type: kind === 'secret' ? 'Secret' : 'Config',
-      find: (name) => context.client().get<FileObject>(`/${kind}s/${encodeURIComponent(name)}`),
+      find: (name) => context.client().get<Secret>(`/${kind}s/${encodeURIComponent(name)}`),
       pretty: (object) => prettyFile(kind, object, context.clock.now()),
       summary: kind === 'secret' ? dockerSecret : dockerConfig,
     }),

@@ -1,6 +1,8 @@
 /** shoal swarm: create, join, leave and manage a cluster. */
+
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
+import type { Info } from '../../proto/api/docker.ts';
 import type { Cluster, ClusterNode } from '../../proto/objects/objects.ts';
 import {
   cleanupAfterLabel,
@@ -21,10 +23,6 @@ import { parseBoolean, parseChoice, parseCount, parseDuration } from '../flags/v
 import { print, printNote } from '../output/output.ts';
 import { refuseFlags, UsageError } from '../usage-error.ts';
 import { printWarnings } from './service/service-edit.ts';
-
-interface Info {
-  Swarm: { NodeID: string; NodeAddr: string; RemoteManagers: { Addr: string }[] | null };
-}
 
 /** Adds the noun with its verbs. */
 export function addSwarmCommands(program: Command, context: Context): void {
@@ -190,7 +188,7 @@ function addJoin(swarm: Command, context: Context): void {
         ...(flags.listenAddr ? { ListenAddr: flags.listenAddr } : {}),
         ...(flags.dataPathAddr ? { DataPathAddr: flags.dataPathAddr } : {}),
       });
-      const info = await client.get<{ Swarm: { ControlAvailable: boolean } }>('/info');
+      const info = await client.get<Info>('/info');
       print(`This node joined a swarm as a ${info.Swarm.ControlAvailable ? 'manager' : 'worker'}.`);
     });
 }
@@ -242,7 +240,7 @@ function addLeave(swarm: Command, context: Context): void {
 async function undoLeave(context: Context, name: string): Promise<void> {
   const client = context.client();
   await client.post('/swarm/leave/undo', undefined, { name });
-  const { Swarm } = await client.get<{ Swarm: { LocalNodeState: string } }>('/info');
+  const { Swarm } = await client.get<Info>('/info');
   const isLocked = Swarm.LocalNodeState === 'locked';
   print(`This node is back in its swarm${isLocked ? ', and locked: run `shoal swarm unlock`' : ''}.`);
 }

@@ -1,5 +1,7 @@
 /** shoal version and info: versions, and the state of this node and its cluster. */
+
 import type { Command } from 'commander';
+import type { Info } from '../../proto/api/docker.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import { clientApiVersion } from '../client/api-client.ts';
@@ -16,31 +18,6 @@ interface Version {
   readonly Os: string;
   readonly Arch: string;
   readonly Components: { Name: string; Version: string }[];
-}
-
-interface Info {
-  readonly Name: string;
-  readonly ServerVersion?: string;
-  readonly OperatingSystem?: string;
-  readonly KernelVersion?: string;
-  readonly Architecture?: string;
-  readonly NCPU?: number;
-  readonly MemTotal?: number;
-  readonly HttpProxy?: string;
-  readonly HttpsProxy?: string;
-  readonly NoProxy?: string;
-  readonly Warnings?: string[] | null;
-  readonly Swarm: {
-    readonly NodeID: string;
-    readonly NodeAddr: string;
-    readonly LocalNodeState: string;
-    readonly ControlAvailable: boolean;
-    readonly Error: string;
-    readonly RemoteManagers: { NodeID: string; Addr: string }[] | null;
-    readonly Nodes?: number;
-    readonly Managers?: number;
-    readonly Cluster?: { ID: string; FeatureVersion?: number };
-  };
 }
 
 interface Flags {

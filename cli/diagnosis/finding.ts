@@ -1,10 +1,5 @@
 /** What `shoal doctor` looks at, and what it reports. */
 import type { NodeId } from '../../proto/objects/ids.ts';
-import type { ClusterNode, NodeProblem } from '../../proto/objects/objects.ts';
-
-export type ExaminedNode = Omit<ClusterNode, 'Private' | 'Problems'> & {
-  readonly Problems?: readonly NodeProblem[];
-};
 
 export interface ExaminedUser {
   readonly Name: string;
@@ -19,10 +14,6 @@ export interface Finding {
   readonly remedy: string;
   /** What `--fix` does about it. */
   readonly fix?: { readonly action: 'renew-certificate' | 'prune-images'; readonly nodeId: NodeId };
-}
-
-export function nameOf({ Description, ID }: ExaminedNode): string {
-  return Description.Hostname || ID;
 }
 
 /** The first few of many names. */

@@ -1,6 +1,8 @@
 /** What will cause trouble in a cluster, and what to do about it. Pure. */
 
+import type { ListedNode } from '../../proto/api/docker.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import {
   daemonVersionLabel,
   dataPlaneCauseLabel,
@@ -15,7 +17,7 @@ import {
 import type { Service } from '../../proto/objects/objects.ts';
 import { type AgentCapability, hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
-import { type ExaminedNode, type ExaminedUser, type Finding, nameOf, someOf } from './finding.ts';
+import { type ExaminedUser, type Finding, someOf } from './finding.ts';
 import { hostFindings, userFindings } from './host-findings.ts';
 import { networkRemedy } from './network-remedies.ts';
 
@@ -24,7 +26,7 @@ const oldestEngine = [20, 10] as const;
 
 /** Everything that is wrong, the cluster first. `checks`: what was measured on the hosts, or why nothing was. */
 export function examine(
-  nodes: readonly ExaminedNode[],
+  nodes: readonly ListedNode[],
   services: readonly Pick<Service, 'Spec' | 'UpdateStatus'>[],
   checks: HostChecks | string,
   users: readonly ExaminedUser[] = [],
@@ -44,11 +46,11 @@ export function examine(
 }
 
 /** Says which nodes can't check their hosts; undefined when all can. */
-export function uncheckedNote(nodes: readonly ExaminedNode[]): string | undefined {
-  const has = ({ Description }: ExaminedNode, capability: AgentCapability) =>
+export function uncheckedNote(nodes: readonly ListedNode[]): string | undefined {
+  const has = ({ Description }: ListedNode, capability: AgentCapability) =>
     hasCapability(Description.Engine.Labels ?? {}, capability);
-  const note = (what: string, unable: readonly ExaminedNode[]) =>
-    unable.length === 0 ? [] : [`${what}: ${someOf(unable.map(nameOf))}`];
+  const note = (what: string, unable: readonly ListedNode[]) =>
+    unable.length === 0 ? [] : [`${what}: ${someOf(unable.map(nodeName))}`];
   const notes = [
     ...note(
       'UDP ports, clocks and disks are not checked on stock engines and older versions of shoald',
@@ -71,7 +73,7 @@ function failureFinding(reason: string): Finding {
   };
 }
 
-function managerFindings(nodes: readonly ExaminedNode[]): Finding[] {
+function managerFindings(nodes: readonly ListedNode[]): Finding[] {
   const managers = nodes.filter((node) => node.Spec.Role === 'manager');
   const spare = nodes.filter(
     (node) => node.Spec.Role === 'worker' && node.Status.State === 'ready' && isOurs(node),
@@ -80,7 +82,7 @@ function managerFindings(nodes: readonly ExaminedNode[]): Finding[] {
   if (managers.length === 1) {
     if (nodes.length < 3) return [];
     const what = 'there is one manager: if it fails, the cluster can no longer be changed';
-    const names = spare.slice(0, 2).map(nameOf);
+    const names = spare.slice(0, 2).map(nodeName);
     const remedy =
       names.length === 2
         ? `shoal node promote ${names.join(' ')}`
@@ -92,20 +94,22 @@ function managerFindings(nodes: readonly ExaminedNode[]): Finding[] {
   const lost = managers.find((node) => node.ManagerStatus?.Reachability === 'unreachable');
   const candidate = lost ? undefined : spare[0];
   const other = lost ?? managers.find((node) => !node.ManagerStatus?.Leader) ?? managers[0]!;
-  const remedy = candidate ? `shoal node promote ${nameOf(candidate)}` : `shoal node demote ${nameOf(other)}`;
+  const remedy = candidate
+    ? `shoal node promote ${nodeName(candidate)}`
+    : `shoal node demote ${nodeName(other)}`;
   return [{ where: 'cluster', what, remedy }];
 }
 
 /** Stock engines can't be managers. */
-function isOurs({ Description }: ExaminedNode): boolean {
+function isOurs({ Description }: ListedNode): boolean {
   return Description.Engine.Labels?.[engineIdLabel] !== undefined;
 }
 
-function versionFindings(nodes: readonly ExaminedNode[]): Finding[] {
+function versionFindings(nodes: readonly ListedNode[]): Finding[] {
   const versions = new Map<string, string[]>();
   for (const node of nodes.filter(isOurs)) {
     const version = node.Description.Engine.Labels[daemonVersionLabel] ?? '0.1.0';
-    versions.set(version, [...(versions.get(version) ?? []), nameOf(node)]);
+    versions.set(version, [...(versions.get(version) ?? []), nodeName(node)]);
   }
   if (versions.size < 2) return [];
   const list = [...versions].map(([version, names]) => `${version} on ${someOf(names)}`).join('; ');
@@ -119,8 +123,8 @@ function versionFindings(nodes: readonly ExaminedNode[]): Finding[] {
 }
 
 /** From what the managers have stored. `isMeasured`: there are newer values of its clock and disk. */
-function nodeFindings(node: ExaminedNode, isMeasured: boolean): Finding[] {
-  const where = nameOf(node);
+function nodeFindings(node: ListedNode, isMeasured: boolean): Finding[] {
+  const where = nodeName(node);
   const { Description, Status, ManagerStatus, ClockAheadMs, Problems = [] } = node;
   const labels = Description.Engine.Labels ?? {};
   const findings: Finding[] = [];
@@ -144,7 +148,7 @@ function nodeFindings(node: ExaminedNode, isMeasured: boolean): Finding[] {
   if (ManagerStatus && ManagerStatus.Reachability !== 'reachable') {
     add(
       ManagerStatus.Problem ?? 'the other managers can’t reach it',
-      `allow 2377/tcp between managers, and see the log of shoald on ${nameOf(node)}`,
+      `allow 2377/tcp between managers, and see the log of shoald on ${nodeName(node)}`,
     );
   }
   if (ClockAheadMs !== undefined && !isMeasured) {

@@ -1,7 +1,10 @@
 /** Judges what was measured on the hosts: ports, clocks, disks and certificates. Pure. */
+
+import type { ListedNode } from '../../proto/api/docker.ts';
 import type { CheckedDisk, HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
-import { type ExaminedNode, type ExaminedUser, type Finding, nameOf, someOf } from './finding.ts';
+import { type ExaminedUser, type Finding, someOf } from './finding.ts';
 import { openPortCommand } from './firewall-remedies.ts';
 import { probeFindings } from './probe-findings.ts';
 
@@ -20,9 +23,9 @@ const portUses: Readonly<Record<PortPath['Use'], string>> = {
   wireguard: 'WireGuard, for encrypted networks',
 };
 
-export function hostFindings(nodes: readonly ExaminedNode[], checks: HostChecks): Finding[] {
+export function hostFindings(nodes: readonly ListedNode[], checks: HostChecks): Finding[] {
   const byId = new Map(nodes.map((node) => [node.ID, node]));
-  const names = new Map(nodes.map((node) => [node.ID, nameOf(node)]));
+  const names = new Map(nodes.map((node) => [node.ID, nodeName(node)]));
   const reference = referenceClock(checks.Hosts);
   return [
     ...rootFindings(checks),
@@ -32,8 +35,8 @@ export function hostFindings(nodes: readonly ExaminedNode[], checks: HostChecks)
       const node = byId.get(host.NodeID);
       if (!node) return [];
       return [
-        ...errorFindings(nameOf(node), host),
-        ...clockFindings(nameOf(node), host, reference),
+        ...errorFindings(nodeName(node), host),
+        ...clockFindings(nodeName(node), host, reference),
         ...(host.Disks ?? []).flatMap((disk) => diskFindings(node, disk, checks.HasCleanupPolicy)),
         ...certificateFindings(node, host, checks.NowMs),
       ];
@@ -88,11 +91,11 @@ function clockFindings(where: string, { Clock }: HostCheck, reference: ClockRead
   return [{ where, what, remedy: `on ${where}: timedatectl set-ntp true` }];
 }
 
-function diskFindings(node: ExaminedNode, disk: CheckedDisk, hasPolicy: boolean): Finding[] {
+function diskFindings(node: ListedNode, disk: CheckedDisk, hasPolicy: boolean): Finding[] {
   const { Path, HasImages, UsedShare, UsedInodeShare } = disk;
   const share = Math.max(UsedShare, UsedInodeShare);
   if (share <= fullShare) return [];
-  const where = nameOf(node);
+  const where = nodeName(node);
   const lacksInodes = UsedInodeShare > UsedShare;
   const percent = Math.ceil(share * 100);
   const what = `the disk of ${Path} ${lacksInodes ? `has used ${percent} % of its inodes` : `is ${percent} % full`}`;
@@ -107,11 +110,11 @@ function diskFindings(node: ExaminedNode, disk: CheckedDisk, hasPolicy: boolean)
   return [{ where, what, remedy, fix: { action: 'prune-images', nodeId: node.ID } }];
 }
 
-function certificateFindings(node: ExaminedNode, { Certificate }: HostCheck, nowMs: number): Finding[] {
+function certificateFindings(node: ListedNode, { Certificate }: HostCheck, nowMs: number): Finding[] {
   if (!Certificate) return [];
   const { IssuedMs, ExpiresMs } = Certificate;
   if (nowMs < IssuedMs + overdueShare * (ExpiresMs - IssuedMs)) return [];
-  const where = nameOf(node);
+  const where = nodeName(node);
   const what = `its certificate ${expiryOf(ExpiresMs - nowMs)} and has not been renewed`;
   if (node.Status.State !== 'ready') {
     return [{ where, what, remedy: 'start the node, which then renews it; if it is refused, join it again' }];

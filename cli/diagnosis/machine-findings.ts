@@ -1,19 +1,16 @@
 /** Finds machines that were cloned or got another address. Pure. */
+
 import { isIP } from 'node:net';
+import type { ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
 import type { PortPath } from '../../proto/objects/host-checks.ts';
-import { type ExaminedNode, type Finding, nameOf } from './finding.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import type { Finding } from './finding.ts';
 
 /** A refused daemon asks again only when it restarts, so the managers can't tell when its host is gone. */
 const duplicateShownMs = 3_600_000;
 
-/** What the daemon that answers `doctor` reports about itself in /info. */
-export interface AskedNode {
-  readonly NodeID: string;
-  readonly AddressWarning?: string;
-}
-
 export function machineFindings(
-  nodes: readonly ExaminedNode[],
+  nodes: readonly ListedNode[],
   blockedPorts: readonly PortPath[],
   nowMs: number,
 ): Finding[] {
@@ -23,7 +20,7 @@ export function machineFindings(
   ]);
 }
 
-function duplicateFindings(node: ExaminedNode, nodes: readonly ExaminedNode[], nowMs: number): Finding[] {
+function duplicateFindings(node: ListedNode, nodes: readonly ListedNode[], nowMs: number): Finding[] {
   if (node.Duplicate === undefined) return [];
   const { Addr, RefusedAt } = node.Duplicate;
   const hasJoined = nodes.some(({ Status }) => Status.Addr === Addr && Status.State === 'ready');
@@ -31,14 +28,14 @@ function duplicateFindings(node: ExaminedNode, nodes: readonly ExaminedNode[], n
   const leave = `shoal swarm leave${node.Spec.Role === 'manager' ? ' --force' : ''}`;
   return [
     {
-      where: nameOf(node),
+      where: nodeName(node),
       what: `two hosts have the same node id: ${node.Status.Addr} runs as this node, and ${Addr} was refused at ${RefusedAt}`,
       remedy: `if ${Addr} is the copy, on it: ${leave}, then join it again\nif ${node.Status.Addr} is the copy: stop shoald there and delete its data directory, then on ${Addr}: systemctl restart shoald`,
     },
   ];
 }
 
-function movedManagerFindings(node: ExaminedNode, blockedPorts: readonly PortPath[]): Finding[] {
+function movedManagerFindings(node: ListedNode, blockedPorts: readonly PortPath[]): Finding[] {
   const { Status, ManagerStatus } = node;
   if (ManagerStatus === undefined || Status.State !== 'ready') return [];
   // A moved manager counts as reachable while the leader receives its requests for votes.
@@ -46,7 +43,7 @@ function movedManagerFindings(node: ExaminedNode, blockedPorts: readonly PortPat
   if (ManagerStatus.Reachability === 'reachable' && !isBlocked) return [];
   const advertised = ManagerStatus.Addr.replace(/:\d+$/, '');
   if (isIP(advertised) === 0 || advertised === Status.Addr) return [];
-  const where = nameOf(node);
+  const where = nodeName(node);
   return [
     {
       where,
@@ -57,9 +54,12 @@ function movedManagerFindings(node: ExaminedNode, blockedPorts: readonly PortPat
 }
 
 /** The finding of a manager that does not have its advertised address. It explains most others, so it comes first. */
-export function ownAddressFindings(nodes: readonly ExaminedNode[], asked: AskedNode | undefined): Finding[] {
+export function ownAddressFindings(
+  nodes: readonly ListedNode[],
+  asked: Pick<SwarmInfo, 'NodeID' | 'AddressWarning'> | undefined,
+): Finding[] {
   if (!asked?.AddressWarning) return [];
   const node = nodes.find(({ ID }) => ID === asked.NodeID);
   const [what = '', ...steps] = asked.AddressWarning.split('. ');
-  return [{ where: node ? nameOf(node) : 'this node', what, remedy: steps.join('\n') }];
+  return [{ where: node ? nodeName(node) : 'this node', what, remedy: steps.join('\n') }];
 }

@@ -1,8 +1,11 @@
 /** Finds networks whose subnets overlap the addresses, routes or resolvers of nodes. Pure. */
+
+import type { ListedNode } from '../../proto/api/docker.ts';
 import { overlapWithHost, subnetRemedy } from '../../proto/networks/host-overlap.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import type { IPAMConfig } from '../../proto/objects/objects.ts';
 import { formatSubnet, subnetsOf } from '../../proto/syntax/ip-address.ts';
-import { type ExaminedNode, type Finding, nameOf, someOf } from './finding.ts';
+import { type Finding, someOf } from './finding.ts';
 
 /** A network as the API lists it. */
 export interface ExaminedNetwork {
@@ -14,7 +17,7 @@ export interface ExaminedNetwork {
 }
 
 export function subnetFindings(
-  nodes: readonly ExaminedNode[],
+  nodes: readonly ListedNode[],
   networks: readonly ExaminedNetwork[],
 ): Finding[] {
   return networks
@@ -29,7 +32,7 @@ export function subnetFindings(
           // Stock engines and older agents report only the address from which they connect.
           const host = node.HostNetworks ?? [{ Kind: 'address', Address: node.Status.Addr }];
           const overlap = overlapWithHost(subnet, host);
-          return overlap ? [{ name: nameOf(node), overlap }] : [];
+          return overlap ? [{ name: nodeName(node), overlap }] : [];
         });
         const [first, ...rest] = affected;
         if (first === undefined) return [];

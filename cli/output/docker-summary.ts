@@ -2,7 +2,7 @@
  * Objects as docker prints them for `inspect --format pretty`, to the character, because scripts read that. `--pretty` is for
  * people and shows more. In: an object of the API. Out: its text. Pure.
  */
-import type { ClusterNode, Service, ServiceMode, UpdateConfig } from '../../proto/objects/objects.ts';
+import type { ClusterNode, Secret, Service, ServiceMode, UpdateConfig } from '../../proto/objects/objects.ts';
 import { goText, sortedEntries, typed } from './go-value.ts';
 import { ago, binarySize, durationText } from './value-text.ts';
 
@@ -26,19 +26,7 @@ function labelLines(labels: Texts | null | undefined, start = ' - ', heading = '
   return when(lines.length > 0, () => [heading, ...lines]);
 }
 
-interface StoredFile {
-  readonly ID: string;
-  readonly CreatedAt: string;
-  readonly UpdatedAt: string;
-  readonly Spec: {
-    readonly Name: string;
-    readonly Labels: Texts;
-    readonly Data?: string;
-    readonly Driver?: { readonly Name: string };
-  };
-}
-
-export function dockerSecret({ ID, CreatedAt, UpdatedAt, Spec }: StoredFile): string {
+export function dockerSecret({ ID, CreatedAt, UpdatedAt, Spec }: Secret): string {
   return [
     `ID:              ${ID}`,
     `Name:              ${Spec.Name}`,
@@ -49,7 +37,7 @@ export function dockerSecret({ ID, CreatedAt, UpdatedAt, Spec }: StoredFile): st
   ].join('\n');
 }
 
-export function dockerConfig({ ID, CreatedAt, UpdatedAt, Spec }: StoredFile): string {
+export function dockerConfig({ ID, CreatedAt, UpdatedAt, Spec }: Secret): string {
   return [
     `ID:\t\t\t${ID}`,
     `Name:\t\t\t${Spec.Name}`,

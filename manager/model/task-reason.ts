@@ -4,7 +4,8 @@
  */
 
 import { blockingProblem } from '../../proto/networks/node-problems.ts';
-import type { ClusterNode, Service, Task } from '../../proto/objects/objects.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import type { Service, Task } from '../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal, taskStates } from '../../proto/objects/task-state.ts';
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import { clusterAttachments, hasAddresses } from './networks/network-attachment.ts';
@@ -156,7 +157,7 @@ export function problemsWith(view: View, service: Service): string[] {
         ? []
         : (node.Problems ?? [])
             .filter(({ ServiceID }) => ServiceID === service.ID)
-            .map(({ Message }) => `on node ${nameOf(node)}, ${Message}`),
+            .map(({ Message }) => `on node ${nodeName(node)}, ${Message}`),
     );
 }
 
@@ -173,7 +174,7 @@ function unresponsiveNodeReason(view: View, task: Task): string | undefined {
   const state = RestartingUntil
     ? `its daemon is restarting, and its tasks stay there until ${RestartingUntil} unless its host is lost`
     : `it is ${State}${words}`;
-  return `waiting for node ${nameOf(node)} ${wish}: ${state}`;
+  return `waiting for node ${nodeName(node)} ${wish}: ${state}`;
 }
 
 function isStopRequested(task: Task): boolean {
@@ -268,11 +269,7 @@ function specOf(view: View, task: Task) {
 
 function nodeNameOf(view: View, task: Task): string {
   const node = view.get('node', task.NodeID);
-  return node ? nameOf(node) : (task.NodeID ?? '(none)');
-}
-
-function nameOf(node: ClusterNode): string {
-  return node.Description.Hostname || node.ID;
+  return node ? nodeName(node) : (task.NodeID ?? '(none)');
 }
 
 function time(atMs: number): string {

@@ -8,6 +8,7 @@
  * A key is a node's id.
  */
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import type { ClusterNode, GenericResource, Service, Task } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
@@ -24,7 +25,6 @@ import {
 import type { StoreEvent } from '../model/store-event.ts';
 import { beganAt } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
-import { nodeName } from './slot/service-context.ts';
 import { createdAtMs, isActive, isAssigned } from './slot/slot.ts';
 
 /**

@@ -4,6 +4,7 @@
  * stacks. Keys say what to check: `slot:…`, `service:…`, `node:…` or `stack:…`.
  */
 import { asId, type NodeId, type ServiceId } from '../../proto/objects/ids.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import { type Service, type ServiceRevision, stackLabel, type Task } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
@@ -14,7 +15,7 @@ import { beganAt, type Present } from '../model/stored-time.ts';
 import { slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { isFenced } from './slot/partition-policy.ts';
-import { nodeName, orphaned, removeTask } from './slot/service-context.ts';
+import { orphaned, removeTask } from './slot/service-context.ts';
 import { isActive, isAssigned, isOfIteration, isRollingOut, lastActiveTask } from './slot/slot.ts';
 
 const defaultTaskHistory = 5;

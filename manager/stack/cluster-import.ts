@@ -4,6 +4,7 @@
  * unchanged, so that a second import changes nothing. Objects that can't be imported are reported with the reason,
  * and so are those that need them; all others are imported.
  */
+
 import type { ImportSummary, Refusal, StackObjectKind, StackObjectName } from '../../proto/api/stacks.ts';
 import type { ConfigId, NetworkId, NewId, SecretId, StackId } from '../../proto/objects/ids.ts';
 import {
@@ -21,6 +22,7 @@ import { describeSubnetConflict } from '../model/networks/conflicts.ts';
 import { createServiceChanges } from '../model/services/service-changes.ts';
 import type { View } from '../model/view.ts';
 import type { SpecChecks } from './plan.ts';
+import { engineNetworks, type ReferenceKind, withIds } from './references.ts';
 
 /** The objects to import. They refer to each other by name; ids are those of the other cluster and ignored. */
 export interface ImportedObjects {
@@ -49,15 +51,13 @@ export function planImport(
 ): { changes: Change[]; summary: ImportSummary } {
   const plan = new ImportPlan(view, options);
   for (const spec of objects.networks) plan.network(spec);
-  for (const spec of objects.configs) plan.config(spec);
-  for (const spec of objects.secrets) plan.secret(spec);
+  for (const spec of objects.configs) plan.data('config', spec);
+  for (const spec of objects.secrets) plan.data('secret', spec);
   for (const spec of objects.services) plan.service(spec);
   for (const [hostname, labels] of Object.entries(objects.nodeLabels)) plan.node(hostname, labels);
   plan.stacks();
   return { changes: plan.changes, summary: plan.summary };
 }
-
-const engineNetworks = new Set(['host', 'none', 'bridge']);
 
 class ImportPlan {
   readonly changes: Change[] = [];
@@ -96,27 +96,18 @@ class ImportPlan {
     });
   }
 
-  config(spec: ConfigSpec): void {
-    this.#importObject('config', spec, () => {
-      this.#options.check.config(spec);
-      const ID = this.#options.newId<ConfigId>();
-      this.changes.push({ op: 'create', kind: 'config', object: { ...newMeta(ID), Spec: spec } });
-      return ID;
-    });
-  }
-
-  secret(spec: SecretSpec): void {
-    this.#importObject('secret', spec, () => {
-      this.#options.check.secret(spec);
-      const ID = this.#options.newId<SecretId>();
-      this.changes.push({ op: 'create', kind: 'secret', object: { ...newMeta(ID), Spec: spec } });
+  data(kind: 'secret' | 'config', spec: SecretSpec | ConfigSpec): void {
+    this.#importObject(kind, spec, () => {
+      this.#options.check[kind](spec as SecretSpec & ConfigSpec);
+      const ID = this.#options.newId<SecretId & ConfigId>();
+      this.changes.push({ op: 'create', kind, object: { ...newMeta(ID), Spec: spec } } as Change);
       return ID;
     });
   }
 
   service(spec: ServiceSpec): void {
     this.#importObject('service', spec, () => {
-      const resolved = this.#resolve(spec);
+      const resolved = withIds(spec, (kind, name) => this.#idOf(kind, name));
       this.#options.check.service(resolved);
       const { service, changes } = createServiceChanges(resolved, this.#options.now, this.#options.newId);
       this.changes.push(...changes);
@@ -176,34 +167,8 @@ class ImportPlan {
     }
   }
 
-  #resolve(spec: ServiceSpec): ServiceSpec {
-    const { TaskTemplate } = spec;
-    const container = TaskTemplate.ContainerSpec;
-    const Networks = TaskTemplate.Networks?.map((attachment) => ({
-      ...attachment,
-      Target: engineNetworks.has(attachment.Target)
-        ? attachment.Target
-        : this.#idOf('network', attachment.Target),
-    }));
-    const Secrets = container.Secrets?.map((reference) => ({
-      ...reference,
-      SecretID: this.#idOf('secret', reference.SecretName) as SecretId,
-    }));
-    const Configs = container.Configs?.map((reference) => ({
-      ...reference,
-      ConfigID: this.#idOf('config', reference.ConfigName) as ConfigId,
-    }));
-    return {
-      ...spec,
-      TaskTemplate: {
-        ...TaskTemplate,
-        ContainerSpec: { ...container, ...(Secrets ? { Secrets } : {}), ...(Configs ? { Configs } : {}) },
-        ...(Networks ? { Networks } : {}),
-      },
-    };
-  }
-
-  #idOf(kind: 'network' | 'secret' | 'config', name: string): string {
+  #idOf(kind: ReferenceKind, name: string): string {
+    if (kind === 'network' && engineNetworks.has(name)) return name;
     const id = this.#created.get(`${kind} ${name}`) ?? this.#view.find(kind, 'name', name)[0]?.ID;
     if (id !== undefined) return id;
     throw new ShoalError('not-found', `it needs ${kind} ${name}, which does not exist in this cluster`);

@@ -5,6 +5,7 @@
  * In: the store, the compiled specs. Out: changes and a summary; no changes when nothing differs. All conflicts are
  * found before anything changes, and are reported with their lines.
  */
+
 import type { StackObjectKind, StackObjectName, StackSummary } from '../../proto/api/stacks.ts';
 import type { CompiledStack } from '../../proto/compose/compose.ts';
 import type { ConfigId, NetworkId, NewId, RevisionId, SecretId, StackId } from '../../proto/objects/ids.ts';
@@ -23,7 +24,6 @@ import {
 } from '../../proto/objects/objects.ts';
 import { sameServiceSpec, sameValue } from '../../proto/objects/spec-normalization.ts';
 import { type ErrorCode, isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
-import { fullImageName } from '../../proto/syntax/image-registry.ts';
 import { type Change, newMeta } from '../model/change.ts';
 import { describePortConflict, describeSubnetConflict } from '../model/networks/conflicts.ts';
 import { blockedUpdateWarning } from '../model/services/blocked-replacement.ts';
@@ -33,8 +33,8 @@ import { withAutoscaledReplicas } from '../model/services/replica-count.ts';
 import { createServiceChanges, updateServiceChanges } from '../model/services/service-changes.ts';
 import type { View } from '../model/view.ts';
 import { withDeployment } from './deployments.ts';
-
-const engineNetworks = new Set(['host', 'none', 'bridge']);
+import { engineNetworks, type ReferenceKind, withIds } from './references.ts';
+import { sameNetwork, withStoredValues } from './stored-values.ts';
 
 /** Additional checks of specs. They throw a ShoalError. */
 export interface SpecChecks {
@@ -95,12 +95,8 @@ class Plan {
     removed: [] as StackObjectName[],
     unchanged: [] as StackObjectName[],
   };
-  /** Name → id of objects that this plan creates, or that belong to the stack already. */
-  readonly #networks = new Map<string, NetworkId>();
-  readonly #dataIds = {
-    secret: new Map<string, SecretId | ConfigId>(),
-    config: new Map<string, SecretId | ConfigId>(),
-  };
+  /** `kind name` → id of objects that this plan creates, or that belong to the stack already. */
+  readonly #ids = new Map<string, string>();
   /** Secrets and configs with a new version: the previous id → the new one. */
   readonly #versions = new Map<string, SecretId | ConfigId>();
   /** Revisions of the services in the files. */
@@ -117,7 +113,7 @@ class Plan {
   network(spec: NetworkSpec): void {
     const existing = this.#existing('network', spec.Name);
     if (existing) {
-      this.#networks.set(spec.Name, existing.ID);
+      this.#ids.set(`network ${spec.Name}`, existing.ID);
       this.#summary.unchanged.push({ kind: 'network', name: spec.Name });
       if (!sameNetwork(existing.Spec, spec)) {
         const place = this.#placeOf('network', spec.Name);
@@ -137,26 +133,26 @@ class Plan {
       Spec: spec,
       IPAMOptions: { Driver: { Name: 'default' }, Configs: [] },
     };
-    this.#networks.set(spec.Name, object.ID);
+    this.#ids.set(`network ${spec.Name}`, object.ID);
     this.#create({ op: 'create', kind: 'network', object }, 'network', spec.Name);
   }
 
   data(kind: 'secret' | 'config', spec: SecretSpec | ConfigSpec): void {
     const check = () => this.#options.check?.[kind]?.(spec as SecretSpec & ConfigSpec);
     const existing = this.#existing(kind, spec.Name);
-    const ids = this.#dataIds[kind];
+    const key = `${kind} ${spec.Name}`;
     if (existing && this.#hasSameContent(kind, existing, spec)) {
-      ids.set(spec.Name, existing.ID);
+      this.#ids.set(key, existing.ID);
       this.#updateLabels(kind, existing, spec.Labels);
       return;
     }
     this.#attempt(kind, spec.Name, check);
     if (existing) {
-      ids.set(spec.Name, this.#newVersion(kind, existing, spec));
+      this.#ids.set(key, this.#newVersion(kind, existing, spec));
       return;
     }
     const object = { ...newMeta(this.#options.newId<SecretId & ConfigId>()), Spec: spec };
-    ids.set(spec.Name, object.ID);
+    this.#ids.set(key, object.ID);
     this.#create({ op: 'create', kind, object } as Change, kind, spec.Name);
   }
 
@@ -164,7 +160,8 @@ class Plan {
     const { Name } = compiledSpec;
     const { now, newId, by, check } = this.#options;
     const existing = this.#existing('service', Name);
-    const resolved = withStoredValues(this.#resolve(compiledSpec), existing);
+    const referring = withIds(compiledSpec, (kind, name) => this.#idOf(kind, name));
+    const resolved = withStoredValues(referring, existing);
     const spec = existing ? withAutoscaledReplicas(existing, resolved) : resolved;
     if (existing && sameServiceSpec(existing.Spec, spec)) {
       this.#summary.unchanged.push({ kind: 'service', name: Name });
@@ -355,55 +352,16 @@ class Plan {
 
   // -------------------------------------------------------------- names to ids
 
-  #resolve(spec: ServiceSpec): ServiceSpec {
-    const task = spec.TaskTemplate;
-    const container = task.ContainerSpec;
-    const Networks = task.Networks?.map((attachment) => ({
-      ...attachment,
-      Target: this.#networkId(attachment.Target),
-    }));
-    const Secrets = container.Secrets?.map((ref) => ({
-      ...ref,
-      SecretID: this.#idOf('secret', ref.SecretName) as SecretId,
-    }));
-    const Configs = container.Configs?.map((ref) => ({
-      ...ref,
-      ConfigID: this.#idOf('config', ref.ConfigName) as ConfigId,
-    }));
-    return {
-      ...spec,
-      TaskTemplate: {
-        ...task,
-        ContainerSpec: { ...container, ...(Secrets ? { Secrets } : {}), ...(Configs ? { Configs } : {}) },
-        ...(Networks ? { Networks } : {}),
-      },
-    };
-  }
-
-  #networkId(name: string): string {
-    const known = this.#networks.get(name) ?? this.#view.find('network', 'name', name)[0]?.ID;
-    if (known === undefined && !engineNetworks.has(name)) {
-      this.#problem(
-        'invalid-argument',
-        'network',
-        name,
-        `network "${name}" is declared as external, but could not be found. You need to create a swarm-scoped network before the stack is deployed`,
-      );
-    }
-    return known ?? name;
-  }
-
-  #idOf(kind: 'secret' | 'config', name: string): string {
-    const id = this.#dataIds[kind].get(name) ?? this.#view.find(kind, 'name', name)[0]?.ID;
-    if (id === undefined) {
-      this.#problem(
-        'invalid-argument',
-        kind,
-        name,
-        `${kind} not found: ${name}: create it before the stack is deployed`,
-      );
-    }
-    return id ?? '';
+  #idOf(kind: ReferenceKind, name: string): string {
+    const id = this.#ids.get(`${kind} ${name}`) ?? this.#view.find(kind, 'name', name)[0]?.ID;
+    if (id !== undefined) return id;
+    if (kind === 'network' && engineNetworks.has(name)) return name;
+    const message =
+      kind === 'network'
+        ? `network "${name}" is declared as external, but could not be found. You need to create a swarm-scoped network before the stack is deployed`
+        : `${kind} not found: ${name}: create it before the stack is deployed`;
+    this.#problem('invalid-argument', kind, name, message);
+    return kind === 'network' ? name : '';
   }
 
   // -------------------------------------------------------------- complaints
@@ -425,49 +383,4 @@ class Plan {
     const place = this.#compiled.places.get(`${kind} ${name}`);
     return place === undefined ? `${kind} ${name}: ` : `${place}: `;
   }
-}
-
-/**
- * Keeps values that a deploy does not change: the digest to which the file's image was resolved, with its platforms, the
- * count of forced updates, and the replicas when the file has no number.
- */
-function withStoredValues(spec: ServiceSpec, existing: Service | undefined): ServiceSpec {
-  const Mode = withReplicas(spec.Mode, existing);
-  if (!existing) return { ...spec, Mode };
-  const task = spec.TaskTemplate;
-  const kept = existing.Spec.TaskTemplate;
-  const requested = task.ContainerSpec.Image;
-  const [keptName = '', digest] = kept.ContainerSpec.Image.split('@');
-  const isSameImage = fullImageName(keptName) === fullImageName(requested);
-  const Image = isSameImage ? kept.ContainerSpec.Image : requested;
-  const Platforms = isSameImage && digest !== undefined ? kept.Placement?.Platforms : undefined;
-  return {
-    ...spec,
-    Mode,
-    TaskTemplate: {
-      ...task,
-      ContainerSpec: { ...task.ContainerSpec, Image },
-      ...(Platforms ? { Placement: { ...task.Placement, Platforms } } : {}),
-      ...(kept.ForceUpdate === undefined ? {} : { ForceUpdate: kept.ForceUpdate }),
-    },
-  };
-}
-
-function withReplicas(mode: ServiceSpec['Mode'], existing: Service | undefined): ServiceSpec['Mode'] {
-  if (!mode.Replicated || mode.Replicated.Replicas !== undefined) return mode;
-  const { Spec, Private } = existing ?? {};
-  // What autoscaling made of the number is put back by withAutoscaledReplicas.
-  return { Replicated: { Replicas: Private?.Autoscale?.Asked ?? Spec?.Mode.Replicated?.Replicas ?? 1 } };
-}
-
-function sameNetwork(a: NetworkSpec, b: NetworkSpec): boolean {
-  const relevant = (spec: NetworkSpec) => ({
-    Driver: spec.DriverConfiguration.Name,
-    Options: spec.DriverConfiguration.Options ?? {},
-    Internal: spec.Internal ?? false,
-    Attachable: spec.Attachable ?? false,
-    Configs: spec.IPAMOptions?.Configs ?? [],
-    Labels: spec.Labels,
-  });
-  return sameValue(relevant(a), relevant(b));
 }

@@ -1,6 +1,3 @@
-/** The response of /tasks/{id}/trace and /nodes/{id}/trace. */
-import type { ClusterNode } from '../objects/objects.ts';
-
 export interface TraceStep {
   /** The host's name. */
   readonly Node: string;
@@ -39,8 +36,4 @@ export function outcomeOf(ways: NetworkTrace['Ways']): NetworkTrace['Outcome'] {
   const reached = ends.filter(({ Reached }) => Reached).length;
   if (reached === 0) return 'broken';
   return reached === ends.length && ways.every(({ Ends }) => Ends.length > 0) ? 'reached' : 'partly';
-}
-
-export function nameOf(node: ClusterNode): string {
-  return node.Description.Hostname || node.ID;
 }

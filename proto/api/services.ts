@@ -1,4 +1,5 @@
 /** Responses about services and tasks that are not part of Docker's API. */
+import type { CronRun } from '../objects/objects.ts';
 
 /** One change of a service, or one deployment of a stack. Responses list the newest first. */
 export interface HistoryEntry {
@@ -70,4 +71,20 @@ export interface Plan {
   /** Identifies everything in the plan except the nodes, which are decided only when tasks are placed. */
   readonly Version: string;
   readonly Services: readonly PlannedService[];
+}
+
+export interface RunsAnswer {
+  Schedule: string;
+  Timezone: string;
+  Overlap: string;
+  NextAt?: string;
+  Runs: Run[];
+}
+
+export interface Run {
+  ScheduledAt: string;
+  StartedAt?: string;
+  EndedAt?: string;
+  Iteration?: number;
+  Outcome: CronRun['Outcome'];
 }

@@ -1,4 +1,5 @@
 /** The requests and responses of /stacks and of imports. */
+import type { CompiledStack } from '../compose/compose.ts';
 
 export type StackObjectKind = 'service' | 'network' | 'secret' | 'config';
 
@@ -31,4 +32,31 @@ export interface ImportSummary {
   readonly absent: readonly string[];
   /** Names of new stacks. */
   readonly stacks: readonly string[];
+}
+
+export interface DeployAnswer {
+  Created: ObjectName[];
+  Updated: ObjectName[];
+  Removed: ObjectName[];
+  Unchanged: ObjectName[];
+  Warnings?: readonly string[] | null;
+}
+
+export interface ObjectName {
+  Kind: string;
+  Name: string;
+}
+
+export function deployBody(compiled: CompiledStack, prune: boolean) {
+  return {
+    Source: compiled.source,
+    Prune: prune,
+    Compiled: {
+      Services: compiled.services,
+      Networks: compiled.networks,
+      Secrets: compiled.secrets,
+      Configs: compiled.configs,
+      Places: Object.fromEntries(compiled.places),
+    },
+  };
 }

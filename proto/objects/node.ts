@@ -150,3 +150,8 @@ export interface TLSInfo {
   CertIssuerSubject: string;
   CertIssuerPublicKey: string;
 }
+
+/** A node has no hostname until its agent has registered. */
+export function nodeName({ Description, ID }: Pick<ClusterNode, 'Description' | 'ID'>): string {
+  return Description.Hostname || ID;
+}

@@ -1,7 +1,8 @@
 /** shoal service logs: the output of a service's or a task's containers on all nodes. */
 
 import type { Command } from 'commander';
-import { frames } from '../../../proto/engine/stream-frames.ts';
+import { errorCodeHeader, errorOfResponse } from '../../../proto/api/http-errors.ts';
+import { frames, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
@@ -64,15 +65,18 @@ async function printLogs(name: string, flags: LogFlags, context: Context): Promi
     return;
   }
   const [stdout, stderr] = [new LineWriter(process.stdout), new LineWriter(process.stderr)];
+  let failure = '';
   try {
     for await (const { stream, data } of frames(response as AsyncIterable<Buffer>)) {
-      if (prefix === undefined) (stream === 2 ? process.stderr : process.stdout).write(data);
+      if (stream === streamNumbers.system) failure += data.toString();
+      else if (prefix === undefined) (stream === 2 ? process.stderr : process.stdout).write(data);
       else (stream === 2 ? stderr : stdout).write(prefix(data));
     }
   } finally {
     stdout.endLine();
     stderr.endLine();
   }
+  if (failure !== '') throw errorOfResponse(500, response.trailers[errorCodeHeader], failure);
 }
 
 /** A line, or a part of one: engines divide lines of more than 16 KiB. */

@@ -1,25 +1,10 @@
 /** shoal service runs: the schedule of a job and the outcome of its runs. */
+
 import type { Command } from 'commander';
-import type { CronRun } from '../../../proto/objects/objects.ts';
+import type { Run, RunsAnswer } from '../../../proto/api/services.ts';
 import { type Context, listOptions } from '../../client/command-context.ts';
 import { type Column, type ListOptions, print, printList } from '../../output/output.ts';
 import { ago, capital } from '../../output/value-text.ts';
-
-interface RunsAnswer {
-  Schedule: string;
-  Timezone: string;
-  Overlap: string;
-  NextAt?: string;
-  Runs: Run[];
-}
-
-interface Run {
-  ScheduledAt: string;
-  StartedAt?: string;
-  EndedAt?: string;
-  Iteration?: number;
-  Outcome: CronRun['Outcome'];
-}
 
 /** Adds `service runs`. */
 export function addRuns(service: Command, context: Context): void {

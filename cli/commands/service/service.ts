@@ -1,5 +1,7 @@
 /** shoal service: the services of the cluster. */
+
 import type { Command } from 'commander';
+import type { ServiceStatus } from '../../../proto/api/docker.ts';
 import type { Service, ServiceMode, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, collect, filterQuery, forEach, listOptions } from '../../client/command-context.ts';
@@ -31,9 +33,7 @@ import { addRuns } from './service-runs.ts';
 import { addServiceWhy } from './why.ts';
 
 /** A service as the API lists it with status=true. */
-type ListedService = Service & {
-  ServiceStatus?: { RunningTasks: number; DesiredTasks: number; CompletedTasks?: number };
-};
+type ListedService = Service & { ServiceStatus?: ServiceStatus };
 
 /** Adds the noun with its verbs. */
 export function addServiceCommands(program: Command, context: Context): void {

@@ -9,6 +9,7 @@ import type { OverlayEndpoint } from '../../../proto/generated/shoal/v1/OverlayE
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
 import type { ProgrammedNode } from '../../../proto/generated/shoal/v1/ProgrammedNode.ts';
 import type { ProgrammedResponse } from '../../../proto/generated/shoal/v1/ProgrammedResponse.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Network } from '../../../proto/objects/objects.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import type { View } from '../../model/view.ts';
@@ -28,7 +29,7 @@ export function networkEndpointRoutes(host: ApiHost): Router {
     const node = lookupNode(cluster, pathOf(request, 'id'));
     const { revision, operations } = await cluster.dataPlanes.ask(node.ID, { difference: {} });
     const answer: NetworkDifference = {
-      Node: nameOf(node),
+      Node: nodeName(node),
       Version: Number(revision || 0),
       Operations: operations ?? [],
     };
@@ -49,7 +50,7 @@ function networkEndpoints(view: View, network: Network, programmed: ProgrammedRe
   return {
     Nodes: nodes.map(({ node, report }) => ({
       ID: node.ID,
-      Name: nameOf(node),
+      Name: nodeName(node),
       Addresses: (node.Attachments ?? [])
         .filter(({ NetworkID }) => NetworkID === network.ID)
         .flatMap(({ Addresses }) => Addresses.map(hostOf)),
@@ -110,8 +111,8 @@ function programmingOf(
   const up = nodes.filter(({ node }) => node.Status.State !== 'down');
   return {
     Version: Math.max(0, ...nodes.map(({ report }) => Number(revisionOf(report)))),
-    Programmed: up.filter(hasProgrammed).map(({ node }) => nameOf(node)),
-    Missing: up.filter((one) => !hasProgrammed(one)).map(({ node }) => nameOf(node)),
+    Programmed: up.filter(hasProgrammed).map(({ node }) => nodeName(node)),
+    Missing: up.filter((one) => !hasProgrammed(one)).map(({ node }) => nodeName(node)),
   };
 }
 
@@ -128,8 +129,4 @@ function stateOf(
   if (report.watches !== true) return 'silent';
   const revisions = [report.network ?? '', ...services.map(({ id = '' }) => report.services?.[id] ?? '')];
   return revisions.every((revision) => isProgrammed(report, revision)) ? 'current' : 'behind';
-}
-
-function nameOf(node: ClusterNode): string {
-  return node.Description.Hostname || node.ID;
 }

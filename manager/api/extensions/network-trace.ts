@@ -6,7 +6,6 @@
 import { Router } from 'express';
 import {
   type NetworkTrace,
-  nameOf,
   outcomeOf,
   type TraceEnd,
   type TraceStep,
@@ -16,6 +15,7 @@ import type { TraceTarget } from '../../../proto/generated/shoal/v1/TraceTarget.
 import type { TraceWay } from '../../../proto/generated/shoal/v1/TraceWay.ts';
 import { isIngressPort } from '../../../proto/networks/published-ports.ts';
 import type { NetworkId, NodeId, TaskId } from '../../../proto/objects/ids.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Task } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
@@ -90,7 +90,7 @@ async function publishedTraceOf(
   node: ClusterNode,
   { port, protocol, isIpv6 }: TracePort,
 ): Promise<NetworkTrace> {
-  const head = { From: 'outside', To: `${nameOf(node)}:${port}/${protocol}` };
+  const head = { From: 'outside', To: `${nodeName(node)}:${port}/${protocol}` };
   const publishing = view
     .list('service')
     .flatMap((service) => (service.Endpoint.Ports ?? []).map((one) => ({ service, one })))
@@ -110,7 +110,7 @@ async function publishedTraceOf(
   const problems = (node.Problems ?? [])
     .filter(({ ServiceID }) => ServiceID === undefined || ServiceID === service.ID)
     .map(({ Message }) => ({
-      Node: nameOf(node),
+      Node: nodeName(node),
       Text: `the node has a problem: ${Message}`,
       Breaks: false,
     }));
@@ -130,7 +130,7 @@ async function traceOf(
   const node = view.get('node', task.NodeID);
   const head = { From: nameOfTask(view, task), To: `${to.name}:${to.port}/${to.protocol}` };
   const broken = (Text: string): NetworkTrace => {
-    const Steps = [{ Node: node === undefined ? '' : nameOf(node), Text, Breaks: true }];
+    const Steps = [{ Node: node === undefined ? '' : nodeName(node), Text, Breaks: true }];
     return { ...head, Steps, Ways: [], Outcome: 'broken' };
   };
   if (node === undefined || task.Status.State !== 'running') {
@@ -205,7 +205,7 @@ async function arrivalsOf(
       } catch (error) {
         if (!isShoalError(error)) throw error;
         const Breaks = node?.Status.State !== 'ready';
-        const step = { Node: node === undefined ? '' : nameOf(node), Text: messageOf(error), Breaks };
+        const step = { Node: node === undefined ? '' : nodeName(node), Text: messageOf(error), Breaks };
         return targets.map((target) => [target, [step]]);
       }
     }),
@@ -223,7 +223,7 @@ function targetEnd(
   const Steps = [...(target.steps ?? []).map((step) => stepAt(from, step)), ...arrival];
   return {
     Task: target.name ?? '',
-    Node: node === undefined ? '' : nameOf(node),
+    Node: node === undefined ? '' : nodeName(node),
     Address: target.address ?? '',
     Steps,
     Reached: !Steps.some(({ Breaks }) => Breaks),
@@ -233,7 +233,7 @@ function targetEnd(
 
 /** Explanations from the store: networks that are not shared, published ports, problems that the node reported. */
 function hintsOf(view: View, task: Task, node: ClusterNode, to: TraceTo, isUnresolved: boolean): TraceStep[] {
-  const hint = (Text: string): TraceStep => ({ Node: nameOf(node), Text, Breaks: false });
+  const hint = (Text: string): TraceStep => ({ Node: nodeName(node), Text, Breaks: false });
   const [service] = view.find('service', 'name', to.name);
   const problems = (node.Problems ?? [])
     .filter(({ ServiceID }) => ServiceID === undefined)
@@ -273,11 +273,11 @@ function publishedPortHints(service: Service, { port, protocol }: TraceTo): stri
 }
 
 function stepAt(node: ClusterNode, { text, breaks }: WireStep): TraceStep {
-  return { Node: nameOf(node), Text: text ?? '', Breaks: breaks === true };
+  return { Node: nodeName(node), Text: text ?? '', Breaks: breaks === true };
 }
 
 function nameOfTask(view: View, task: Task): string {
   const service = view.get('service', task.ServiceID)?.Spec.Name ?? task.ServiceID;
   const node = view.get('node', task.NodeID);
-  return `${service}.${task.Slot ?? (node === undefined ? task.ID : nameOf(node))}`;
+  return `${service}.${task.Slot ?? (node === undefined ? task.ID : nodeName(node))}`;
 }

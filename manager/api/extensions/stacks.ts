@@ -2,8 +2,9 @@
  * /stacks: what `docker stack` does in many steps. Not part of Docker's API. A stack that the docker CLI deployed has
  * no object of its own, only labels on its services and other objects; it is listed and removed in the same way.
  */
+
 import { type Request, Router } from 'express';
-import type { StackObjectName, StackSummary } from '../../../proto/api/stacks.ts';
+import type { DeployAnswer, StackObjectName, StackSummary } from '../../../proto/api/stacks.ts';
 import { type CompiledStack, checkStackName } from '../../../proto/compose/compose.ts';
 import { type Labels, type ServiceSpec, type Stack, stackLabel } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -59,7 +60,7 @@ export function stackRoutes(host: ApiHost): Router {
  * Deploys the stack in one log entry, or not at all. With planVersion it does so only when the changes are still
  * those of that plan.
  */
-async function deploy(host: ApiHost, request: Request): Promise<Record<string, unknown>> {
+async function deploy(host: ApiHost, request: Request): Promise<DeployAnswer> {
   const { cluster, planned } = await planDeploy(host, request);
   const { changes, answer } = planned;
   const version = query(request, 'planVersion');
@@ -70,7 +71,7 @@ async function deploy(host: ApiHost, request: Request): Promise<Record<string, u
 
 interface PlannedDeploy {
   readonly cluster: ManagedCluster;
-  readonly planned: { readonly changes: readonly Change[]; readonly answer: Record<string, unknown> };
+  readonly planned: { readonly changes: readonly Change[]; readonly answer: DeployAnswer };
 }
 
 async function planDeploy(host: ApiHost, request: Request): Promise<PlannedDeploy> {
@@ -125,7 +126,7 @@ function withoutReplicas(spec: ServiceSpec, body: unknown): ServiceSpec {
 }
 
 /** What a deploy or removal changed, by kind and name. */
-export function stackSummaryAnswer(done: StackSummary): Record<string, unknown> {
+export function stackSummaryAnswer(done: StackSummary): DeployAnswer {
   const named = (objects: readonly StackObjectName[]) =>
     objects.map(({ kind, name }) => ({ Kind: kind, Name: name }));
   return {

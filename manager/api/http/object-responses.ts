@@ -2,7 +2,9 @@
  * Stored objects in the API's format: without the fields that only managers may see, and with what Docker adds from
  * other objects.
  */
+
 import { isIP } from 'node:net';
+import type { ServiceStatus } from '../../../proto/api/docker.ts';
 import type {
   Cluster,
   ClusterNode,
@@ -59,12 +61,6 @@ function problemResponse(view: View, problem: NodeProblem): ResponseObject {
   const network = view.get('network', problem.NetworkID)?.Spec.Name;
   const service = view.get('service', problem.ServiceID)?.Spec.Name;
   return { ...problem, ...(network ? { Network: network } : {}), ...(service ? { Service: service } : {}) };
-}
-
-export interface ServiceStatus {
-  readonly RunningTasks: number;
-  readonly DesiredTasks: number;
-  readonly CompletedTasks: number;
 }
 
 export function serviceResponse(service: Service): ResponseObject {

@@ -1,8 +1,9 @@
 /** /services/{id}/logs and /tasks/{id}/logs: log lines from all nodes that run the tasks, as one stream. */
 
 import { type Request, type Response, Router } from 'express';
+import { errorCodeHeader } from '../../../proto/api/http-errors.ts';
 import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
-import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { LogEntry } from '../../logs/log-cursor.ts';
 import type { LogQuery } from '../../logs/reader.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
@@ -49,6 +50,7 @@ async function sendLogs(
         await send(encode(line.stream, lineBytes(line, options)));
       }
     } catch (error) {
+      response.addTrailers({ [errorCodeHeader]: isShoalError(error) ? error.code : 'internal' });
       await send(encode('system', Buffer.from(`Error grabbing logs: ${messageOf(error)}\n`)));
     }
   });

@@ -1,6 +1,8 @@
 /** /services */
+
 import { type Request, Router } from 'express';
 import { asSwarmError, swarmError } from '../../../proto/api/http-errors.ts';
+import type { RunsAnswer } from '../../../proto/api/services.ts';
 import type { Service, ServiceMode } from '../../../proto/objects/objects.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
 import { cronOptions } from '../../../proto/options/service-options.ts';
@@ -124,7 +126,7 @@ export function serviceRoutes(host: ApiHost): Router {
  * The schedule of a job and its runs, newest first. Not part of Docker's API. Throws 'failed-precondition' when it
  * has no schedule.
  */
-function runsOf({ Spec, Private }: Service) {
+function runsOf({ Spec, Private }: Service): RunsAnswer {
   const options = cronOptions(Spec.Labels);
   if (options === undefined) {
     throw new ShoalError('failed-precondition', `service ${Spec.Name} has no schedule (label shoal.cron)`);

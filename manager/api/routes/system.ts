@@ -3,9 +3,10 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import os from 'node:os';
 import { type Response, Router } from 'express';
+import type { SwarmInfo } from '../../../proto/api/docker.ts';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { lockedMessage } from '../../../proto/pki/credentials.ts';
-import { assertNever } from '../../../proto/runtime/errors.ts';
+import { assertNever, messageOf } from '../../../proto/runtime/errors.ts';
 import type { Timer } from '../../../proto/runtime/runtime.ts';
 import { minimumMinor } from '../../../proto/runtime/version.ts';
 import type { ApiHost, EngineFacts, ManagedCluster, Membership } from '../api-host.ts';
@@ -124,15 +125,6 @@ function infoResponse(host: ApiHost, engine: EngineFacts | undefined): Record<st
   };
 }
 
-interface SwarmInfo {
-  readonly NodeID: string;
-  readonly NodeAddr: string;
-  readonly LocalNodeState: 'inactive' | 'pending' | 'active' | 'error' | 'locked';
-  readonly ControlAvailable: boolean;
-  readonly Error: string;
-  readonly RemoteManagers: { NodeID: string; Addr: string }[] | null;
-}
-
 const notInSwarm: SwarmInfo = {
   NodeID: '',
   NodeAddr: '',
@@ -194,8 +186,7 @@ async function managerInfo(cluster: ManagedCluster, NodeAddr: string): Promise<S
   try {
     await cluster.readBarrier();
   } catch (error) {
-    const Error_ = error instanceof Error ? error.message : String(error);
-    return { ...base, Error: Error_ };
+    return { ...base, Error: messageOf(error) };
   }
   const object = cluster.store.cluster();
   return {

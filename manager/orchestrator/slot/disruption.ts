@@ -2,11 +2,13 @@
  * Decides whether a task has to leave its node: at once (the node is lost, or drained at once), or in an orderly way,
  * when another task serves in its place (the node is drained, or the task is moved).
  */
+
+import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Task } from '../../../proto/objects/objects.ts';
 import { type DrainOrder, serviceOption } from '../../../proto/options/service-options.ts';
 import { modeName } from '../../model/tables.ts';
 import { isFenced, toleratedUntil } from './partition-policy.ts';
-import { constraintProblem, nodeName, nodeProblem, type ServiceContext, specOf } from './service-context.ts';
+import { constraintProblem, nodeProblem, type ServiceContext, specOf } from './service-context.ts';
 import { isAssigned, isServing } from './slot.ts';
 
 /** Label of a node. With the value `at-once` all its tasks stop at once when it is drained. */

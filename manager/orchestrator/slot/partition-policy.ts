@@ -4,6 +4,8 @@
  * proto/options/isolation.ts). The loss of a node is noticed within seconds, but a node that is only disconnected
  * keeps running its tasks.
  */
+
+import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { defaultGraceMs, isolationHoldMs } from '../../../proto/options/isolation.ts';
@@ -12,7 +14,7 @@ import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import type { ChangeOf } from '../../model/change.ts';
 import { beganAt } from '../../model/stored-time.ts';
 import { slotKey } from '../../model/tables.ts';
-import { nodeName, type ServiceContext, specOf } from './service-context.ts';
+import { type ServiceContext, specOf } from './service-context.ts';
 import { endedByItself, isActive, isAssigned } from './slot.ts';
 
 const firstRepeatedLossMs = 5_000;

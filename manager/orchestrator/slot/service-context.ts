@@ -1,5 +1,7 @@
 /** The inputs that all decisions about a service share, and the changes that they can make. */
+
 import type { NewId, NodeId, TaskId } from '../../../proto/objects/ids.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { explainConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
@@ -73,11 +75,6 @@ export function makeContext(
 /** The spec of a task's revision; the service's spec when the revision no longer exists. */
 export function specOf(context: ServiceContext, task: Task): ServiceSpec {
   return context.view.get('revision', task.RevisionID)?.Spec ?? context.service.Spec;
-}
-
-/** A node's name for users. */
-export function nodeName(node: ClusterNode): string {
-  return node.Description.Hostname || node.ID;
 }
 
 /** The reason for users why a node can't run any task; undefined when it can. */

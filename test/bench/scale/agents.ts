@@ -6,7 +6,7 @@
 import type { ChildProcess } from 'node:child_process';
 import { getPriority, setPriority } from 'node:os';
 import { realClock } from '../../../cli/runtime.ts';
-import type { ServiceStatus } from '../../../manager/api/http/object-responses.ts';
+import type { ServiceStatus } from '../../../proto/api/docker.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { waitFor } from '../../lab/lab.ts';

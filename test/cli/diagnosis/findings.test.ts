@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
-import type { ExaminedNode } from '../../../cli/diagnosis/finding.ts';
 import { examine } from '../../../cli/diagnosis/findings.ts';
+import type { ListedNode } from '../../../proto/api/docker.ts';
 import type { HostCheck, HostChecks } from '../../../proto/objects/host-checks.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { makeNode } from '../../manager/orchestrator/world/objects.ts';
 
-type Change = (node: ExaminedNode) => ExaminedNode;
+type Change = (node: ListedNode) => ListedNode;
 
 /** A node of ours; `change` sets its fault. */
-function node(name: string, role: 'manager' | 'worker', change: Change = (same) => same): ExaminedNode {
+function node(name: string, role: 'manager' | 'worker', change: Change = (same) => same): ListedNode {
   const { Private: _private, ...made } = makeNode(name, {});
   const Engine = {
     EngineVersion: '28.5.2',
@@ -46,7 +46,7 @@ const healthy: HostChecks = {
 describe('shoal doctor', () => {
   const managers = (count: number) => Array.from({ length: count }, (_, at) => node(`m${at + 1}`, 'manager'));
   const told = (
-    nodes: ExaminedNode[],
+    nodes: ListedNode[],
     services: Partial<Service>[] = [],
     checks: HostChecks | string = healthy,
   ) =>

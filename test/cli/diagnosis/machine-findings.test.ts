@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
-import type { ExaminedNode } from '../../../cli/diagnosis/finding.ts';
 import { machineFindings } from '../../../cli/diagnosis/machine-findings.ts';
+import type { ListedNode } from '../../../proto/api/docker.ts';
 import { makeNode } from '../../manager/dispatcher/cluster.ts';
 
-const at = (Addr: string, fields: Partial<ExaminedNode> = {}) =>
+const at = (Addr: string, fields: Partial<ListedNode> = {}) =>
   makeNode(Addr, { Status: { State: 'ready', Addr }, ...fields } as Parameters<typeof makeNode>[1]);
 const cloned = at('10.0.0.1', { Duplicate: { Addr: '10.0.0.2', RefusedAt: new Date(0).toISOString() } });
 const manager = (Reachability: 'reachable' | 'unreachable', Addr: string) =>

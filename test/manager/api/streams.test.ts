@@ -1,8 +1,13 @@
 /** Logs and events: streamed responses. */
+
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import http from 'node:http';
+import { ApiClient } from '../../../cli/client/api-client.ts';
 import type { LogEntry } from '../../../manager/logs/log-cursor.ts';
 import { type NodeId, newId } from '../../../proto/objects/ids.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { runProgram } from '../../cli/clusters/daemon.ts';
 import { TestApi, testNode, testTask } from './host.ts';
 
 const service = (tty: boolean) => ({
@@ -95,6 +100,24 @@ describe('api: logs', () => {
     const last = frames((await api.get('/services/web/logs?stdout=1')).bytes).at(-1)!;
     assert.equal(last[0], 3);
     assert.match(last[1], /^Error grabbing logs: warning: incomplete log stream.*node n9 is not available/);
+  });
+
+  it('sends the code of a failure in a trailer, and the client fails as docker does', async () => {
+    await api.post('/services/create', service(false));
+    api.host.logFailure = new ShoalError('no-quorum', 'any text');
+    const client = new ApiClient({ kind: 'unix', path: api.socketPath });
+    const response = await client.open('GET', '/services/web/logs', { stdout: '1' });
+    await once(response.resume(), 'end');
+    assert.equal(response.trailers['shoal-error-code'], 'no-quorum');
+    const { status, stderr } = await runProgram('shoal', [
+      '-H',
+      `unix://${api.socketPath}`,
+      'service',
+      'logs',
+      'web',
+    ]);
+    assert.equal(status, 1);
+    assert.match(stderr, /Error grabbing logs: any text/);
   });
 
   it('refuses invalid parameters', async () => {

@@ -1,7 +1,7 @@
 /** What a change would do. */
 import { useEffect, useRef } from 'preact/hooks';
 import type { Plan, PlannedService } from '../../../../proto/api/services.ts';
-import type { DeployAnswer } from '../../../client/stack-request.ts';
+import type { DeployAnswer } from '../../../../proto/api/stacks.ts';
 import { counted } from '../data/text.ts';
 import { Badge } from '../parts/elements.tsx';
 

@@ -1,9 +1,9 @@
 /** Deploys a stack in two steps: its plan, then exactly that plan. */
 import { useState } from 'preact/hooks';
 import type { Plan } from '../../../../proto/api/services.ts';
+import { type DeployAnswer, deployBody } from '../../../../proto/api/stacks.ts';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
 import { decodeTextFile } from '../../../../proto/syntax/text-file.ts';
-import { type DeployAnswer, deployBody } from '../../../client/stack-request.ts';
 import { call } from '../data/api.ts';
 import { href } from '../data/route.ts';
 import { Checkbox, Field, Problem, TextArea } from '../parts/elements.tsx';

@@ -1,7 +1,7 @@
 /** The changes of a service or stack, and the runs of a job. */
 
 import type { ServiceRow } from '../../../../proto/api/overview.ts';
-import type { HistoryEntry } from '../../../../proto/api/services.ts';
+import type { HistoryEntry, Run, RunsAnswer } from '../../../../proto/api/services.ts';
 import { Action } from '../actions/dialog.tsx';
 import { RollBackTo } from '../actions/service-actions.tsx';
 import { useApi } from '../data/api.ts';
@@ -46,15 +46,8 @@ export function History({
   );
 }
 
-interface Run {
-  ScheduledAt: string;
-  StartedAt?: string;
-  EndedAt?: string;
-  Outcome: string;
-}
-
 export function Runs({ ID, Version }: ServiceRow) {
-  const { value, error } = useApi<{ Runs: Run[] }>(`/services/${ID}/runs`, Version);
+  const { value, error } = useApi<RunsAnswer>(`/services/${ID}/runs`, Version);
   if (!value) return <Problem text={error} />;
   return (
     <Table<Run>

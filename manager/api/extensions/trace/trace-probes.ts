@@ -4,12 +4,13 @@
  * a caller who could connect to them from a task anyway.
  */
 
-import { type NetworkTrace, nameOf } from '../../../../proto/api/network-trace.ts';
+import type { NetworkTrace } from '../../../../proto/api/network-trace.ts';
 import type { NetworkProbe } from '../../../../proto/generated/shoal/v1/NetworkProbe.ts';
 import type { NetworkProbeResult } from '../../../../proto/generated/shoal/v1/NetworkProbeResult.ts';
 import { dataPlaneOf } from '../../../../proto/networks/data-plane.ts';
 import { isIngressPort } from '../../../../proto/networks/published-ports.ts';
 import type { Caller } from '../../../../proto/objects/access.ts';
+import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Task } from '../../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../../proto/options/agent-capabilities.ts';
 import { isShoalError, messageOf } from '../../../../proto/runtime/errors.ts';
@@ -44,7 +45,7 @@ export async function probeFromTask(
 ): Promise<NetworkTrace> {
   const node = view.get('node', task.NodeID);
   if (node === undefined || trace.Outcome === 'broken') return trace;
-  const untested = (reason: string) => withNote(trace, nameOf(node), `nothing was sent: ${reason}`);
+  const untested = (reason: string) => withNote(trace, nodeName(node), `nothing was sent: ${reason}`);
   const refusal = refusalOfExec(view, caller, task, false);
   if (refusal !== undefined)
     return untested(`a probe needs the right to run commands in the task: ${refusal}`);
@@ -58,11 +59,11 @@ export async function probeFromTask(
   const result = await send(dataPlanes, node, { pid, own_address, name, ipv6: isIpv6 }, targets, port);
   if (result.error) return untested(result.error);
   const attempts = attemptsOf(node, 'from the task', targets, port, result);
-  const Steps = [...trace.Steps, lookupStep(nameOf(node), name, trace, result)];
+  const Steps = [...trace.Steps, lookupStep(nodeName(node), name, trace, result)];
   const tested = withAttempts({ ...trace, Steps }, attempts, ({ Address, Ends }) =>
     Ends.some((end) => end.Address === Address) ? 'direct' : attempts.get(Address),
   );
-  return protocol === 'udp' ? withNote(tested, nameOf(node), udpNote) : tested;
+  return protocol === 'udp' ? withNote(tested, nodeName(node), udpNote) : tested;
 }
 
 /** Connects to the published port from another node, which passes the firewall, and from the node to each task. */
@@ -73,7 +74,7 @@ export async function probeFromOutside(
   { port, protocol, isIpv6 }: Destination,
 ): Promise<NetworkTrace> {
   if (trace.Outcome === 'broken') return trace;
-  const note = (to: NetworkTrace, text: string) => withNote(to, nameOf(node), text);
+  const note = (to: NetworkTrace, text: string) => withNote(to, nodeName(node), text);
   if (protocol === 'udp') return note(trace, udpNote);
   // These connections come from the hosts themselves, which firewalls trust more than tasks.
   if (caller.Role !== 'admin') {
@@ -121,11 +122,11 @@ function isClientFor(node: ClusterNode, address: string): boolean {
 
 function whyNoProbes(node: ClusterNode): string | undefined {
   if (!hasCapability(node.Description.Engine.Labels, 'network-probes')) {
-    return `node ${nameOf(node)} needs shoald 0.3.0 or newer for probes`;
+    return `node ${nodeName(node)} needs shoald 0.3.0 or newer for probes`;
   }
   return dataPlaneOf(node).kind === 'vxlan'
     ? undefined
-    : `node ${nameOf(node)} has no networks between hosts`;
+    : `node ${nodeName(node)} has no networks between hosts`;
 }
 
 function reachedAddresses({ Ways }: NetworkTrace): string[] {
@@ -164,7 +165,7 @@ function attemptsOf(
   return new Map(
     connections.map((outcome, at) => {
       const address = addresses[at] ?? '';
-      return [address, { node: nameOf(node), origin, address, port, outcome }];
+      return [address, { node: nodeName(node), origin, address, port, outcome }];
     }),
   );
 }

@@ -1,0 +1,49 @@
+/** Compares what a compose file says with what is stored, and keeps the stored values that a deploy does not change. */
+import type { NetworkSpec, Service, ServiceSpec } from '../../proto/objects/objects.ts';
+import { sameValue } from '../../proto/objects/spec-normalization.ts';
+import { fullImageName } from '../../proto/syntax/image-registry.ts';
+
+/**
+ * Keeps values that a deploy does not change: the digest to which the file's image was resolved, with its platforms, the
+ * count of forced updates, and the replicas when the file has no number.
+ */
+export function withStoredValues(spec: ServiceSpec, existing: Service | undefined): ServiceSpec {
+  const Mode = withReplicas(spec.Mode, existing);
+  if (!existing) return { ...spec, Mode };
+  const task = spec.TaskTemplate;
+  const kept = existing.Spec.TaskTemplate;
+  const requested = task.ContainerSpec.Image;
+  const [keptName = '', digest] = kept.ContainerSpec.Image.split('@');
+  const isSameImage = fullImageName(keptName) === fullImageName(requested);
+  const Image = isSameImage ? kept.ContainerSpec.Image : requested;
+  const Platforms = isSameImage && digest !== undefined ? kept.Placement?.Platforms : undefined;
+  return {
+    ...spec,
+    Mode,
+    TaskTemplate: {
+      ...task,
+      ContainerSpec: { ...task.ContainerSpec, Image },
+      ...(Platforms ? { Placement: { ...task.Placement, Platforms } } : {}),
+      ...(kept.ForceUpdate === undefined ? {} : { ForceUpdate: kept.ForceUpdate }),
+    },
+  };
+}
+
+function withReplicas(mode: ServiceSpec['Mode'], existing: Service | undefined): ServiceSpec['Mode'] {
+  if (!mode.Replicated || mode.Replicated.Replicas !== undefined) return mode;
+  const { Spec, Private } = existing ?? {};
+  // What autoscaling made of the number is put back by withAutoscaledReplicas.
+  return { Replicated: { Replicas: Private?.Autoscale?.Asked ?? Spec?.Mode.Replicated?.Replicas ?? 1 } };
+}
+
+export function sameNetwork(a: NetworkSpec, b: NetworkSpec): boolean {
+  const relevant = (spec: NetworkSpec) => ({
+    Driver: spec.DriverConfiguration.Name,
+    Options: spec.DriverConfiguration.Options ?? {},
+    Internal: spec.Internal ?? false,
+    Attachable: spec.Attachable ?? false,
+    Configs: spec.IPAMOptions?.Configs ?? [],
+    Labels: spec.Labels,
+  });
+  return sameValue(relevant(a), relevant(b));
+}

@@ -1,0 +1,42 @@
+/** Docker's responses, as far as clients read them. */
+import type { Cluster, ClusterNode, NodeProblem } from '../objects/objects.ts';
+
+export interface Info {
+  readonly Name: string;
+  readonly ServerVersion?: string;
+  readonly OperatingSystem?: string;
+  readonly KernelVersion?: string;
+  readonly Architecture?: string;
+  readonly NCPU?: number;
+  readonly MemTotal?: number;
+  readonly HttpProxy?: string;
+  readonly HttpsProxy?: string;
+  readonly NoProxy?: string;
+  readonly Warnings?: string[] | null;
+  readonly SystemTime?: string;
+  readonly Swarm: SwarmInfo;
+}
+
+export interface SwarmInfo {
+  readonly NodeID: string;
+  readonly NodeAddr: string;
+  readonly LocalNodeState: 'inactive' | 'pending' | 'active' | 'error' | 'locked';
+  readonly ControlAvailable: boolean;
+  readonly Error: string;
+  readonly RemoteManagers: { NodeID: string; Addr: string }[] | null;
+  readonly Nodes?: number;
+  readonly Managers?: number;
+  readonly Cluster?: Pick<Cluster, 'ID' | 'TLSInfo' | 'FeatureVersion'>;
+  /** Why other nodes may not reach this node at its address. */
+  readonly AddressWarning?: string;
+}
+
+export type ListedNode = Omit<ClusterNode, 'Private' | 'Problems'> & {
+  readonly Problems?: readonly (NodeProblem & { readonly Network?: string; readonly Service?: string })[];
+};
+
+export interface ServiceStatus {
+  readonly RunningTasks: number;
+  readonly DesiredTasks: number;
+  readonly CompletedTasks: number;
+}
