@@ -1,16 +1,20 @@
 /** This version reads, continues and recovers from data of earlier versions. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { realClock, realRandom } from '../../cli/runtime.ts';
+import { verifyBackup } from '../../manager/backup-verification.ts';
 import { Manager } from '../../manager/manager.ts';
 import { newMeta } from '../../manager/model/change.ts';
 import { openKeyFile } from '../../manager/raft/log/key-file.ts';
 import type { RaftStart } from '../../manager/raft/raft-node.ts';
+import { openBackup } from '../../proto/backup/backup-file.ts';
 import { type ConfigId, type NodeId, newId } from '../../proto/objects/ids.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../simulation/effects/clock.ts';
 import { SimulatedDisk } from '../simulation/effects/disk.ts';
 import { seededRandom } from '../simulation/effects/random.ts';
-import { oldVersions, placeOldFormat } from './formats/formats.ts';
+import { oldBackup, oldVersions, placeOldFormat } from './formats/formats.ts';
 
 const nodeId = 'node000000000000000000001' as NodeId;
 const self = { raftId: 1, nodeId, address: '192.168.0.1:2377' };
@@ -86,6 +90,17 @@ function check({ store }: Manager): void {
 }
 
 describe('data of earlier versions', () => {
+  it('in a backup of 0.2.0 is restored and migrated, with its users', async () => {
+    const backup = await openBackup(readFileSync(oldBackup.path), oldBackup.key);
+    const clock = { ...realClock, now: () => Date.parse(backup.head.createdAt) };
+    const { faults, users, services, counts } = await verifyBackup(backup, {
+      clock,
+      random: realRandom,
+      log: silentLog,
+    });
+    assert.deepEqual([faults, users, services, counts.secret], [[], ['ci', 'viewer'], ['web'], 1]);
+  });
+
   for (const version of oldVersions) {
     describe(version, () => {
       it('is opened, continued, and opened again', async () => {
@@ -93,6 +108,8 @@ describe('data of earlier versions', () => {
         placeOldFormat(bed.disk, version);
         const old = await bed.disk.list();
         check(await bed.start({ kind: 'restart' }));
+        const { store } = bed.manager;
+        await bed.clock.runUntil(() => store.cluster()?.FeatureVersion === 2, 10_000, 'feature version 2');
         for (let number = 1; number <= 30; number += 1) await bed.create(`new-${number}`);
         bed.kill();
         const manager = await bed.start({ kind: 'restart' });

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, lstatSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import {
@@ -155,6 +155,11 @@ describe('lab: the feature version, with daemons of the previous release', funct
   });
 
   it('rises with the last manager, and everything is there', async () => {
+    await m3.end();
+    cpSync(m3.dataDir, join(folder, 'older-data'), {
+      recursive: true,
+      filter: (path) => !lstatSync(path).isSocket(),
+    });
     await upgrade(m3);
     await waitFor('feature version 2', boundMs, async () => (await featureVersion(m3)) === '2');
     for (const manager of [m1, m3]) assert.deepEqual(await contentsOf(manager), contentsBefore);
@@ -187,6 +192,17 @@ describe('lab: the feature version, with daemons of the previous release', funct
     assert.match(said, /data-keys has format 2, and this shoald reads formats up to 1/);
     await upgrade(m3);
     assert.deepEqual(await contentsOf(m3), contentsBefore);
+  });
+
+  it('shuts out a manager whose host was reset to the previous release, and both sides say why', async () => {
+    await m3.end();
+    rmSync(m3.dataDir, { recursive: true });
+    cpSync(join(folder, 'older-data'), m3.dataDir, { recursive: true });
+    await restart(m3, previous);
+    await m3.shoalWith(unlockKey, 'swarm', 'unlock');
+    const warning = /can.t talk to m3: it runs Shoal 0\.2\.0, .* needs version 2 in this cluster: upgrade it/;
+    await waitFor('the warning', boundMs, async () => warning.test((await m1.shoal('node', 'ls')).stderr));
+    assert.match(m3.log, /upgrade the managers that run 0\.2\.0/);
     for (const daemon of [m1, m2, m3, worker]) await daemon.end();
   });
 

@@ -7,6 +7,9 @@ import type { SimulatedDisk } from '../../simulation/effects/disk.ts';
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..', '..', '..');
 const formats = join(root, 'test', 'manager', 'formats');
 
+/** A backup that 0.2.0 created, and its key. */
+export const oldBackup = { path: join(formats, '0.2.0.backup'), key: 'a key for tests only' };
+
 /** Versions with a folder. */
 export const oldVersions: readonly string[] = readdirSync(formats, { withFileTypes: true })
   .filter((entry) => entry.isDirectory())

@@ -16,7 +16,7 @@ import {
   sizeOfMessage,
 } from '../../../../manager/raft/transport/frame.ts';
 import { encodeMessages, withSnapshotData } from '../../../../manager/raft/transport/message-codec.ts';
-import { createPeers, type Peers } from '../../../../manager/raft/transport/transport.ts';
+import { createPeers, ownRelease, type Peers } from '../../../../manager/raft/transport/transport.ts';
 import { registerRaftServices } from '../../../../manager/raft/transport/transport-server.ts';
 import { createChannel, createRpcServer, type RpcServer } from '../../../../proto/rpc/grpc.ts';
 import { isShoalError, ShoalError } from '../../../../proto/runtime/errors.ts';
@@ -50,6 +50,7 @@ interface Manager {
   readonly journal: Journal;
   readonly peers: Peers;
   readonly server: RpcServer;
+  readonly release: { linkVersions: number[] };
 }
 
 describe('messages on the wire', () => {
@@ -154,16 +155,24 @@ describe('managers over gRPC', function () {
     raftId: number,
     startOf: (self: Member) => RaftStart,
     address = '127.0.0.1:0',
+    linkVersions = [1, 2],
   ): Promise<Manager> {
     const nodeId = `node-${raftId}`;
     const identity = await root.issue({ nodeId, role: 'manager', clusterId });
-    const server = createRpcServer({ credentials: identity });
+    const release = { ...ownRelease, linkVersions };
+    const server = createRpcServer({ credentials: identity, versions: () => release.linkVersions });
     const port = await server.listen(address);
     const member = { raftId, nodeId, address: `127.0.0.1:${port}` };
     const disk = await openDisk(join(folder, String(raftId)), realClock);
     const hasKeys = (await keyFileState(disk)) !== 'absent';
     const dataKeys = hasKeys ? await openKeyFile(disk) : await createKeyFile(disk, realRandom);
-    const peers = createPeers({ clusterId, identity: () => identity, clock: realClock, log: silentLog });
+    const peers = createPeers({
+      clusterId,
+      release,
+      identity: () => identity,
+      clock: realClock,
+      log: silentLog,
+    });
     const journal = new Journal();
     const node = await createRaftNode({
       start: startOf(member),
@@ -180,8 +189,8 @@ describe('managers over gRPC', function () {
       keepEntries,
     });
     peers.attach(node);
-    registerRaftServices(server, node, peers, { clusterId, clock: realClock });
-    const manager = { member, node, journal, peers, server };
+    registerRaftServices(server, node, peers, { clusterId, release, clock: realClock });
+    const manager = { member, node, journal, peers, server, release };
     managers.set(raftId, manager);
     return manager;
   }
@@ -364,5 +373,23 @@ describe('managers over gRPC', function () {
         channel.close();
       }
     }
+  });
+
+  it('close an open link when its version is no longer accepted, and send no later entry over it', async () => {
+    const first = leader()!;
+    const { member } = await admit(9, first);
+    await stop(member.raftId);
+    const older = await start(member.raftId, () => ({ kind: 'restart' }), member.address, [1]);
+    const seen = () => first.node.status().members.find(({ raftId }) => raftId === member.raftId)!;
+    await waitFor(() => seen().linkVersion === 1, 'a link with version 1');
+    await propose(older, 'for both releases');
+    for (const manager of managers.values()) if (manager !== older) manager.release.linkVersions = [2];
+    const refused = assert.rejects(propose(older, 'from the older release'));
+    await propose(first, 'for the newer release');
+    await refused;
+    await waitFor(() => seen().incompatibility !== undefined, 'the reason');
+    assert.match(seen().incompatibility!, /speaks version 1 .* needs version 2 in this cluster: upgrade it/);
+    assert.equal(older.journal.lines.at(-1), 'for both releases');
+    assert.ok(!first.journal.lines.includes('from the older release'));
   });
 });
