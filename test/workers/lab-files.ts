@@ -33,6 +33,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/hosts/real-programs': { seconds: 22, hasTwoEngines: true },
   'lab/hosts/firewall-diagnosis': { seconds: 101 },
   'lab/hosts/firewalls': { seconds: 21, hasTwoEngines: true },
+  'lab/hosts/truncated-files': { seconds: 35 },
   'lab/hosts/resolvers': { seconds: 32 },
   'lab/maintenance/cleanup': { seconds: 23, hasTwoEngines: true },
   'lab/maintenance/doctor': { seconds: 52 },

@@ -112,7 +112,11 @@ describe('manager/orchestrator/reaper', () => {
     const ended = world.tasks('s').find(({ Status }) => Status.State === 'failed')!;
     // For other causes the orchestrator reads the whole slot at each task's event, which is slow for 5,000 at once.
     const Private = { ...ended.Private, Cause: 'move' } as const;
-    const copies = Array.from({ length: 5_000 }, (_, at) => ({ ...ended, Private, ID: `old${at}` as TaskId }));
+    const copies = Array.from({ length: 5_000 }, (_, at) => ({
+      ...ended,
+      Private,
+      ID: `old${at}` as TaskId,
+    }));
     world.apply(copies.map((object) => ({ op: 'create', kind: 'task', object })));
     world.settle();
     assert.deepEqual([world.tasks('s').length, world.running('s').length], [5_000, 1]);
