@@ -343,6 +343,14 @@ describe('tidy', () => {
     assert.deepEqual(wrong, ['proto/runtime/durable-file.ts']);
   });
 
+  it('only test/corpus.ts looks for test data outside of the repository', () => {
+    const wrong = files.filter((file) => /env\.SHOAL_CORPUS|shared(\/|', ')corpus/.test(code(file)));
+    assert.deepEqual(
+      wrong.map((file) => file.path),
+      ['test/corpus.ts', 'test/workers/corpus.test.ts'],
+    );
+  });
+
   it('names no junk drawer', () => {
     const wrong = files.filter((file) => /(^|\/)(utils?|helpers?|common|misc)(\/|\.ts$)/.test(file.path));
     assert.deepEqual(

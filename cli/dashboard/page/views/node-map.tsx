@@ -92,7 +92,7 @@ function Squares({ found }: { found: readonly NodeRow[] }) {
       <div class="toolbar">
         <small>Each square is a node with its number of tasks.</small>
         <Badge tone="good" word="all running" />
-        <Badge tone="busy" word="tasks wait" />
+        <Badge tone="busy" word="tasks waiting" />
         <Badge tone="bad" word="down or problem" />
         <Badge tone="idle" word="drained or paused" />
       </div>
