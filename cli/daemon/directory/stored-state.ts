@@ -59,7 +59,7 @@ export function requireNoLog(dataDir: string): void {
   const { raft, certificates } = directoriesOf(dataDir);
   if (!holdsLog(dataDir)) return;
   throw missing(
-    `${raft} holds the log of a swarm that this node managed, and ${certificates} holds no certificate of this node: restore that directory from a copy and restart shoald`,
+    `${raft} contains the log of a swarm that this node managed, and ${certificates} contains no certificate of this node: restore that directory from a copy and restart shoald`,
   );
 }
 
@@ -82,11 +82,11 @@ export async function requireOtherManagers(
   const knowsOthers = (await otherManagersOf(dataDir, nodeId)).length > 0;
   if (role === 'manager' && !knowsOthers) {
     throw missing(
-      `${raft} holds no Raft log, and no other manager of this node's swarm is known: restore that directory from a copy and restart shoald, or restore a backup of the swarm (\`shoal swarm leave --force\`, then \`shoal backup restore\`)`,
+      `${raft} contains no Raft log, and no other manager of this node's swarm is known: restore that directory from a copy and restart shoald, or restore a backup of the swarm (\`shoal swarm leave --force\`, then \`shoal backup restore\`)`,
     );
   }
   if (role === 'manager')
-    log.warn({}, `${raft} holds no Raft log: this node gets it from the other managers`);
+    log.warn({}, `${raft} contains no Raft log: this node gets it from the other managers`);
   if (knowsOthers) return;
   log.error(
     {},

@@ -123,7 +123,7 @@ function openRecord(sealer: Sealer, number: number, at: number, payload: Uint8Ar
   try {
     return decodeRecord(sealer.open(payload, placeOf(number, at)));
   } catch (error) {
-    throw damaged(number, at, 'it does not open with the data key', error);
+    throw damaged(number, at, 'it cannot be decrypted with the data key', error);
   }
 }
 
@@ -138,7 +138,7 @@ function headSeed(number: number, at: number): number {
 
 /** The instructions for users with a damaged log. */
 export const damageRecoverySteps =
-  "Restore this manager's data directory from a copy. If it is the only manager, you can also move the data directory away and run `shoal backup restore`. Otherwise run `shoal node ls` on another manager: if it answers, the cluster has its quorum, so move the data directory away, join this manager anew, and take the old node out with `shoal node demote` and `shoal node rm`. If it does not, start the managers that are off; only if too few of them can ever run again, recover the cluster on one of those that do with --force-new-cluster";
+  "Restore this manager's data directory from a copy. If it is the only manager, you can also move the data directory away and run `shoal backup restore`. Otherwise run `shoal node ls` on another manager: if it answers, the cluster has its quorum, so move the data directory away, join this manager again, and remove the old node with `shoal node demote` and `shoal node rm`. If it does not answer, start the stopped managers. Only if a majority is permanently lost, recover the cluster on a working manager with --force-new-cluster";
 
 /** The error for a damaged log: the file, the position in it, and what the operator can do. */
 export function damaged(number: number, byteOffset: number, what: string, cause?: unknown): ShoalError {

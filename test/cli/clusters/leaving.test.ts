@@ -118,9 +118,9 @@ describe('a manager that leaves', function () {
 
   it('without one of its files reports which is missing, where, and what to do', async () => {
     const cases: [string, RegExp][] = [
-      ['raft', /\/data\/raft holds no Raft log.*restore that directory/],
+      ['raft', /\/data\/raft contains no Raft log.*restore that directory/],
       ['node.json', /\/data\/node\.json is missing: write \{"listenAddress"/],
-      ['certificates', /\/data\/certificates holds no certificate of this node: restore that directory/],
+      ['certificates', /\/data\/certificates contains no certificate of this node: restore that directory/],
     ];
     let putBack = (): void => {};
     for (const [part, words] of cases) {

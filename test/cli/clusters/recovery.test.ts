@@ -124,7 +124,8 @@ describe('a manager that failed to start', function () {
     renameSync(certificates, `${certificates}.lost`);
     const without = await hosts.start(elsewhere);
     assert.equal(without.membership().kind, 'error');
-    const refused = (error: unknown) => isShoalError(error) && /holds the log of a swarm/.test(error.message);
+    const refused = (error: unknown) =>
+      isShoalError(error) && /contains the log of a swarm/.test(error.message);
     await assert.rejects(without.init({}), refused);
     await assert.rejects(without.init({ ForceNewCluster: true }), refused);
     await assert.rejects(without.join({ RemoteAddrs: ['127.0.0.1:1'], JoinToken: 'SWMTKN-1-a-b' }), refused);

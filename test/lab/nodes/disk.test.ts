@@ -184,7 +184,7 @@ describe('lab: full disks and damaged logs', () => {
       assert.equal(status, 1);
       assert.match(words, /the Raft log is damaged/);
       assert.match(words, /log-0000000001, byte \d+/);
-      assert.match(words, /move the data directory away, join this manager anew/);
+      assert.match(words, /move the data directory away, join this manager again/);
       assert.deepEqual(third.shoaldPids(), [], 'no daemon is silently up');
       await create(first, 'meanwhile', '--replicas', '0', ...idle);
 

@@ -150,7 +150,7 @@ describe('a data directory with a truncated file', function () {
       try {
         if (message !== undefined) {
           // A log without a single record counts as missing.
-          const names = [basename(file), `${join(dataDir, dirname(file))} holds no Raft log`];
+          const names = [basename(file), `${join(dataDir, dirname(file))} contains no Raft log`];
           assert.ok(
             names.some((name) => message.includes(name)),
             'the file is not named',
