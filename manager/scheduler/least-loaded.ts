@@ -2,6 +2,7 @@
  * Nodes sorted by load, for services with tasks on few nodes. It gives the same order as spread.ts without examining
  * every node for each service. One instance is shared by all services with the same eligible nodes.
  */
+import TinyQueue from 'tinyqueue';
 import type { NodeEntry } from './node-table.ts';
 
 interface Candidate {
@@ -14,15 +15,16 @@ interface Candidate {
 
 export class LeastLoadedNodes {
   /** A binary heap, the least loaded node first. */
-  readonly #heap: Candidate[] = [];
+  readonly #heap: TinyQueue<Candidate>;
 
   /** Contains those of `entries` that `isEligible`. While this is in use, nodes may get tasks but not lose any. */
   constructor(entries: readonly NodeEntry[], isEligible: (entry: NodeEntry) => boolean) {
+    const candidates: Candidate[] = [];
     for (let order = 0; order < entries.length; order += 1) {
       const entry = entries[order]!;
-      if (isEligible(entry)) this.#heap.push({ entry, tasks: entry.activeTasks, order });
+      if (isEligible(entry)) candidates.push({ entry, tasks: entry.activeTasks, order });
     }
-    for (let at = (this.#heap.length >> 1) - 1; at >= 0; at -= 1) this.#siftDown(at);
+    this.#heap = new TinyQueue(candidates, (a, b) => a.tasks - b.tasks || a.order - b.order);
   }
 
   /**
@@ -39,61 +41,24 @@ export class LeastLoadedNodes {
     const seen: Candidate[] = [];
     let placed = 0;
     while (placed < count && seen.length < maximumNodes) {
-      const first = this.#pop();
+      const first = this.#heap.pop();
       if (first === undefined) break;
+      if (first.tasks !== first.entry.activeTasks) {
+        this.#sortIn(first);
+        continue;
+      }
       if (takes(first.entry)) {
         place(first.entry, placed);
         placed += 1;
       }
       seen.push(first);
     }
-    for (const candidate of seen) this.#push(candidate);
+    for (const candidate of seen) this.#sortIn(candidate);
     return placed;
   }
 
-  #pop(): Candidate | undefined {
-    const heap = this.#heap;
-    for (let first = heap[0]; first !== undefined; first = heap[0]) {
-      if (first.tasks === first.entry.activeTasks) break;
-      first.tasks = first.entry.activeTasks;
-      this.#siftDown(0);
-    }
-    const first = heap[0];
-    const last = heap.pop();
-    if (first !== undefined && last !== undefined && heap.length > 0) {
-      heap[0] = last;
-      this.#siftDown(0);
-    }
-    return first;
-  }
-
-  #push(candidate: Candidate): void {
-    const heap = this.#heap;
+  #sortIn(candidate: Candidate): void {
     candidate.tasks = candidate.entry.activeTasks;
-    let at = heap.push(candidate) - 1;
-    while (at > 0) {
-      const parent = (at - 1) >> 1;
-      if (!isBetter(candidate, heap[parent]!)) break;
-      heap[at] = heap[parent]!;
-      at = parent;
-    }
-    heap[at] = candidate;
+    this.#heap.push(candidate);
   }
-
-  #siftDown(start: number): void {
-    const heap = this.#heap;
-    const moved = heap[start]!;
-    let at = start;
-    for (let child = 2 * at + 1; child < heap.length; child = 2 * at + 1) {
-      if (child + 1 < heap.length && isBetter(heap[child + 1]!, heap[child]!)) child += 1;
-      if (!isBetter(heap[child]!, moved)) break;
-      heap[at] = heap[child]!;
-      at = child;
-    }
-    heap[at] = moved;
-  }
-}
-
-function isBetter(a: Candidate, b: Candidate): boolean {
-  return a.tasks === b.tasks ? a.order < b.order : a.tasks < b.tasks;
 }
