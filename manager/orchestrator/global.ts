@@ -3,27 +3,19 @@
  * the constraints. A paused node keeps its task but gets no new one. A key is a service (all nodes and the rolling
  * update) or `service@node` (one node).
  */
-import { asId, type NodeId, type ServiceId } from '../../proto/objects/ids.ts';
-import type { ClusterNode, Service, Task } from '../../proto/objects/objects.ts';
+
+import { asId, type NodeId } from '../../proto/objects/ids.ts';
+import type { Task } from '../../proto/objects/objects.ts';
 import type { Change } from '../model/change.ts';
-import {
-  earlier,
-  nothing,
-  type Reconciler,
-  type Reconciliation,
-  reconciliation,
-} from '../model/reconciler-interface.ts';
-import type { StoreEvent } from '../model/store-event.ts';
-import { modeName, slotKey } from '../model/tables.ts';
+import { earlier, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
+import { slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
-import { servicesToWake } from './dependency-wakeup.ts';
-import { concernsTasks } from './replicated.ts';
 import { rollOut } from './rolling-update.ts';
+import { type EventOf, serviceReconciler, slotsByNode } from './service-reconciler.ts';
 import { toleratedUntil } from './slot/partition-policy.ts';
 import {
   constraintProblem,
   createTask,
-  makeContext,
   nodeProblem,
   type ServiceContext,
   stopTask,
@@ -31,46 +23,23 @@ import {
 import { isActive, isRollingOut, lastActiveTask, type Slot } from './slot/slot.ts';
 import { awaitsStop, repairSlot, type SlotRepair } from './slot/slot-repair.ts';
 
-export const global: Reconciler = {
-  name: 'global',
-  keysFor: (event, view) => [...ownKeys(event, view), ...servicesToWake(event, view, 'Global')],
-  allKeys: (view) => view.find('service', 'mode', 'Global').map((service) => service.ID),
-  distinct: (keys) => [...keys].filter((key) => !key.includes('@') || !keys.has(partsOf(key)[0])),
-  reconcile(view, key, now, newId, steadySince) {
-    const [serviceId, nodeId] = partsOf(key);
-    const service = view.get('service', serviceId);
-    if (!service || !isGlobal(service)) return nothing;
-    const context = makeContext(view, service, now, newId, steadySince);
+export const global = serviceReconciler('global', 'Global', {
+  keyForTask: ({ object }, service) => (isRollingOut(service) ? service.ID : slotKey(object)),
+  keysForNode,
+  reconcile(context, key) {
+    const nodeId = key.split('@')[1];
     if (nodeId === undefined) return reconcileService(context);
-    const slot = { key, place: { NodeID: nodeId }, tasks: view.find('task', 'slot', key) };
+    const slot = {
+      key,
+      place: { NodeID: asId<NodeId>(nodeId) },
+      tasks: context.view.find('task', 'slot', key),
+    };
     const { changes, wakeAt } = reconcileNode(context, slot);
     return reconciliation(changes, wakeAt);
   },
-};
+});
 
-function ownKeys(event: StoreEvent, view: View): readonly string[] {
-  if (event.kind === 'service') return isGlobal(event.object) ? [event.object.ID] : [];
-  if (event.kind === 'task') return keysForTask(event.object, view);
-  return event.kind === 'node' ? keysForNode(event, view) : [];
-}
-
-function isGlobal(service: Service): boolean {
-  return modeName(service.Spec.Mode) === 'Global';
-}
-
-function partsOf(key: string): [ServiceId, NodeId | undefined] {
-  const [service, node] = key.split('@', 2);
-  return [asId<ServiceId>(service!), node === undefined ? undefined : asId<NodeId>(node)];
-}
-
-function keysForTask(task: Task, view: View): string[] {
-  const service = view.get('service', task.ServiceID);
-  if (!service || !isGlobal(service)) return [];
-  return [isRollingOut(service) ? service.ID : slotKey(task)];
-}
-
-function keysForNode(event: Extract<StoreEvent, { kind: 'node' }>, view: View): string[] {
-  if (!concernsTasks(event)) return [];
+function keysForNode(event: EventOf<'node'>, view: View): string[] {
   return view.find('service', 'mode', 'Global').map((service) => {
     const key = slotKey({ ServiceID: service.ID, NodeID: event.object.ID });
     const tasks = view.find('task', 'slot', key);
@@ -116,17 +85,8 @@ function stopOnNode(context: ServiceContext, slot: Slot, because: string): Chang
 }
 
 function reconcileService(context: ServiceContext): Reconciliation {
-  const { view, service } = context;
-  const byNode = new Map<NodeId, Task[]>(view.list('node').map((node: ClusterNode) => [node.ID, []]));
-  for (const task of view.find('task', 'service', service.ID)) {
-    if (task.NodeID === undefined) continue;
-    const tasks = byNode.get(task.NodeID);
-    if (tasks) tasks.push(task);
-    else byNode.set(task.NodeID, [task]);
-  }
-  const plans = [...byNode].map(([NodeID, tasks]) =>
-    reconcileNode(context, { key: slotKey({ ServiceID: service.ID, NodeID }), place: { NodeID }, tasks }),
-  );
+  const tasks = context.view.find('task', 'service', context.service.ID);
+  const plans = slotsByNode(context, tasks).map((slot) => reconcileNode(context, slot));
   const update = rollOut(
     context,
     plans.map(({ plan }) => plan).filter((plan) => plan !== undefined),

@@ -10,7 +10,7 @@
  *
  * A key is a service or, when only one slot is affected, its slot (as slotKey of model/tables.ts).
  */
-import { asId, type NodeId, type ServiceId } from '../../proto/objects/ids.ts';
+
 import type { Service, Task } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
@@ -23,17 +23,14 @@ import {
   type Reconciliation,
   reconciliation,
 } from '../model/reconciler-interface.ts';
-import type { StoreEvent } from '../model/store-event.ts';
 import { modeName, slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { inBatches, type Step } from './batching.ts';
-import { servicesToWake } from './dependency-wakeup.ts';
-import { concernsTasks } from './replicated.ts';
+import { type EventOf, serviceReconciler, slotsByNode } from './service-reconciler.ts';
 import { lossReason } from './slot/disruption.ts';
 import {
   constraintProblem,
   createTask,
-  makeContext,
   nodeProblem,
   removeTask,
   type ServiceContext,
@@ -52,32 +49,18 @@ function jobReconciler(
   mode: JobMode,
   reconcileService: (context: ServiceContext) => Reconciliation,
 ): Reconciler {
-  const isOurs = (service: Service | undefined): service is Service =>
-    service !== undefined && modeName(service.Spec.Mode) === mode;
-  const ownKeys = (event: StoreEvent, view: View): readonly string[] => {
-    if (event.kind === 'service') return isOurs(event.object) ? [event.object.ID] : [];
-    if (event.kind === 'node') return keysForNode(event, view, mode);
-    if (event.kind !== 'task') return [];
-    const service = view.get('service', event.object.ServiceID);
-    return isOurs(service) ? [keyForTask(event)] : [];
-  };
-  return {
-    name,
-    keysFor: (event, view) => [...ownKeys(event, view), ...servicesToWake(event, view, mode)],
-    allKeys: (view) => view.find('service', 'mode', mode).map((service) => service.ID),
-    distinct: (keys) => [...keys].filter((key) => serviceOf(key) === key || !keys.has(serviceOf(key))),
-    reconcile(view, key, now, newId, steadySince) {
-      const service = view.get('service', serviceOf(key));
-      if (!isOurs(service) || waitsForSchedule(service)) return nothing;
-      const context = makeContext(view, service, now, newId, steadySince);
+  return serviceReconciler(name, mode, {
+    keyForTask,
+    keysForNode: (event, view) => keysForNode(event, view, mode),
+    reconcile(context, key) {
+      const { view, service } = context;
+      if (waitsForSchedule(service)) return nothing;
       if (key === service.ID) return reconcileService(context);
-      const { changes, wakeAt } = repairJobSlot(
-        context,
-        slotOf(relevantTasks(service, view.find('task', 'slot', key)), key),
-      );
+      const slot = slotOf(relevantTasks(service, view.find('task', 'slot', key)), key);
+      const { changes, wakeAt } = repairJobSlot(context, slot);
       return reconciliation(changes, wakeAt);
     },
-  };
+  });
 }
 
 /** Whether a job with a schedule has not reached its next run yet. */
@@ -130,21 +113,12 @@ export function outcomeOfIteration(context: ServiceContext): 'running' | 'comple
   return states.includes('given-up') ? 'failed' : 'complete';
 }
 
-function serviceOf(key: string): ServiceId {
-  return asId<ServiceId>(key.split(/[/@]/, 1)[0]!);
-}
-
 /** A task that ended or was removed may allow another slot to start. */
-function keyForTask({ op, object }: Extract<StoreEvent, { kind: 'task' }>): string {
+function keyForTask({ op, object }: EventOf<'task'>): string {
   return op === 'remove' || isTerminal(object.Status.State) ? object.ServiceID : slotKey(object);
 }
 
-function keysForNode(
-  event: Extract<StoreEvent, { kind: 'node' }>,
-  view: View,
-  mode: JobMode,
-): readonly string[] {
-  if (!concernsTasks(event)) return [];
+function keysForNode(event: EventOf<'node'>, view: View, mode: JobMode): readonly string[] {
   if (mode === 'GlobalJob') return view.find('service', 'mode', mode).map((service) => service.ID);
   return [...new Set(view.find('task', 'node', event.object.ID).map((task) => task.ServiceID))];
 }
@@ -259,22 +233,11 @@ function reconcileSlots(context: ServiceContext): Reconciliation {
 
 function reconcileNodes(context: ServiceContext): Reconciliation {
   const { view, service } = context;
-  const byNode = new Map<NodeId, Task[]>(view.list('node').map((node) => [node.ID, []]));
-  for (const task of relevantTasks(service, view.find('task', 'service', service.ID))) {
-    if (task.NodeID === undefined) continue;
-    const tasks = byNode.get(task.NodeID);
-    if (tasks) tasks.push(task);
-    else byNode.set(task.NodeID, [task]);
-  }
-  const changes = endEarlierRuns(context);
-  let wakeAt: number | undefined;
-  for (const [NodeID, tasks] of byNode) {
-    const key = slotKey({ ServiceID: service.ID, NodeID });
-    const repaired = reconcileNode(context, { key, place: { NodeID }, tasks });
-    changes.push(...repaired.changes);
-    wakeAt = earlier(wakeAt, repaired.wakeAt);
-  }
-  return reconciliation(changes, wakeAt);
+  const slots = slotsByNode(context, relevantTasks(service, view.find('task', 'service', service.ID)));
+  const ended = endEarlierRuns(context);
+  const plans = slots.map((slot) => reconcileNode(context, slot));
+  const wakeAt = plans.map((plan) => plan.wakeAt).reduce(earlier, undefined);
+  return reconciliation([...ended, ...plans.flatMap((plan) => plan.changes)], wakeAt);
 }
 
 function reconcileNode(context: ServiceContext, slot: Slot): Pick<JobSlot, 'changes' | 'wakeAt'> {

@@ -2,50 +2,37 @@
  * Replicated services: one slot for each replica. A key is a service (scale, rolling update and all slots) or
  * `service/slot` (one slot).
  */
-import { asId, type ServiceId } from '../../proto/objects/ids.ts';
+
 import type { Service, Task } from '../../proto/objects/objects.ts';
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import type { Change } from '../model/change.ts';
-import {
-  earlier,
-  nothing,
-  type Reconciler,
-  type Reconciliation,
-  reconciliation,
-} from '../model/reconciler-interface.ts';
-import type { StoreEvent } from '../model/store-event.ts';
+import { earlier, nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
 import { modeName, slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { inBatches, type Step } from './batching.ts';
-import { servicesToWake } from './dependency-wakeup.ts';
 import { relocate } from './relocation.ts';
 import { rollOut } from './rolling-update.ts';
-import { createTask, makeContext, removeTask, type ServiceContext } from './slot/service-context.ts';
+import { type EventOf, serviceReconciler } from './service-reconciler.ts';
+import { createTask, removeTask, type ServiceContext } from './slot/service-context.ts';
 import { isActive, isRollingOut, type Slot, scaleDownOrder, slotsOf } from './slot/slot.ts';
 import { awaitsStop, repairSlot, type SlotRepair } from './slot/slot-repair.ts';
 
-export const replicated: Reconciler = {
-  name: 'replicated',
-  keysFor: (event, view) => [...ownKeys(event, view), ...servicesToWake(event, view, 'Replicated')],
-  allKeys: (view) => view.find('service', 'mode', 'Replicated').map((service) => service.ID),
-  distinct: (keys) => [...keys].filter((key) => !key.includes('/') || !keys.has(serviceOf(key))),
-  reconcile(view, key, now, newId, steadySince) {
-    const service = view.get('service', serviceOf(key));
-    if (!service || !isReplicated(service)) return nothing;
-    const context = { ...makeContext(view, service, now, newId, steadySince), leavesLost: true };
-    return key.includes('/') ? reconcileSlot(context, key) : reconcileService(context);
+export const replicated = serviceReconciler('replicated', 'Replicated', {
+  keyForTask({ op, object: task }, service, view) {
+    const concernsService =
+      isRollingOut(service) || (op === 'remove' && isActive(task)) || isMoving(task, view);
+    return concernsService ? service.ID : slotKey(task);
   },
-};
-
-function ownKeys(event: StoreEvent, view: View): readonly string[] {
-  if (event.kind === 'service') return isReplicated(event.object) ? [event.object.ID] : [];
-  if (event.kind === 'task') return keysForTask(event.op, event.object, view);
-  if (event.kind === 'cluster') return keysForLimit(event, view);
-  return event.kind === 'node' ? keysForNode(event, view) : [];
-}
+  keysForNode,
+  keysForCluster: keysForLimit,
+  reconcile(base, key) {
+    const context = { ...base, leavesLost: true };
+    return key === context.service.ID ? reconcileService(context) : reconcileSlot(context, key);
+  },
+});
 
 /** Services with fewer tasks than replicas because of the cluster's limit. */
-function keysForLimit({ object, previous }: Extract<StoreEvent, { kind: 'cluster' }>, view: View): string[] {
+function keysForLimit({ object, previous }: EventOf<'cluster'>, view: View): string[] {
   const before = maxReplicasOf(previous?.Spec);
   if (maxReplicasOf(object.Spec) === before) return [];
   return view
@@ -54,52 +41,17 @@ function keysForLimit({ object, previous }: Extract<StoreEvent, { kind: 'cluster
     .map((service) => service.ID);
 }
 
-function isReplicated(service: Service): boolean {
-  return modeName(service.Spec.Mode) === 'Replicated';
-}
-
-function serviceOf(key: string): ServiceId {
-  return asId<ServiceId>(key.split('/', 1)[0]!);
-}
-
-function keysForTask(op: StoreEvent['op'], task: Task, view: View): string[] {
-  const service = view.get('service', task.ServiceID);
-  if (!service || !isReplicated(service)) return [];
-  const concernsService =
-    isRollingOut(service) || (op === 'remove' && isActive(task)) || isMoving(task, view);
-  return [concernsService ? service.ID : slotKey(task)];
-}
-
-function keysForNode(event: Extract<StoreEvent, { kind: 'node' }>, view: View): string[] {
-  if (!concernsTasks(event)) return [];
+function keysForNode(event: EventOf<'node'>, view: View): string[] {
   // When a node is no longer drained, moves away from it end, and others of the same service may start.
   const isDrainChange = [event.object, event.previous].some((node) => node?.Spec.Availability === 'drain');
   const keys = view.find('task', 'node', event.object.ID).map((task) => {
     const service = view.get('service', task.ServiceID);
-    if (!service || !isReplicated(service)) return undefined;
+    if (!service || modeName(service.Spec.Mode) !== 'Replicated') return undefined;
     const concernsService =
       isDrainChange || isRollingOut(service) || task.RevisionID !== service.Private.RevisionID;
     return concernsService ? service.ID : slotKey(task);
   });
   return [...new Set(keys.filter((key) => key !== undefined))];
-}
-
-/** Whether a node's change affects placement: its state, availability, or what constraints refer to. */
-export function concernsTasks(event: Extract<StoreEvent, { kind: 'node' }>): boolean {
-  const { previous, object, op } = event;
-  if (op !== 'update' || !previous) return true;
-  const facts = (node: typeof object) =>
-    JSON.stringify([
-      node.Status.State,
-      node.Status.Addr,
-      node.Spec.Availability,
-      node.Spec.Labels,
-      node.Private.Role,
-      node.Description.Hostname,
-      node.Description.Platform,
-      node.Description.Engine.Labels,
-    ]);
-  return facts(previous) !== facts(object);
 }
 
 function reconcileSlot(context: ServiceContext, key: string): Reconciliation {

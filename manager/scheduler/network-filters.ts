@@ -10,11 +10,12 @@ import { dataPlaneMissingLabel } from '../../proto/objects/node-labels.ts';
 import { encryptedOption, type PortConfig } from '../../proto/objects/objects.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
 import { type Attachment, clusterAttachments, ingressNetwork } from '../model/networks/network-attachment.ts';
 import { whyNewPortFails } from '../model/networks/node-obstacles.ts';
 import type { NodeFilter, PlacementRequest } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
-import { groupBy, hasOrHave, nodes, whyUnable } from './phrases.ts';
+import { hasOrHave, nodes, whyUnable } from './phrases.ts';
 
 /**
  * Ports published in ingress mode must work on every node, or the service is not placed. Nodes with a routing mesh

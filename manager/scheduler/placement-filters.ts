@@ -14,6 +14,7 @@ import {
 } from '../../proto/options/placement-constraint.ts';
 import { privilegesOf } from '../../proto/options/privilege-grants.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { NodeFilter, PlacementRequest } from './filter-types.ts';
 import {
   locality,
@@ -23,7 +24,7 @@ import {
   workingNetworks,
 } from './network-filters.ts';
 import { hostPortsOf, type NodeEntry } from './node-table.ts';
-import { groupBy, hasOrHave, nodes, whyUnable } from './phrases.ts';
+import { hasOrHave, nodes, whyUnable } from './phrases.ts';
 
 /** In the order in which they are applied. */
 const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | undefined)[] = [

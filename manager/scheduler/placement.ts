@@ -6,13 +6,13 @@
 import { networkKey } from '../../proto/networks/data-plane.ts';
 import type { ServiceSpec, Task } from '../../proto/objects/objects.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Change } from '../model/change.ts';
 import { slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import type { NodeFilter } from './filter-types.ts';
 import { LeastLoadedNodes } from './least-loaded.ts';
 import { type Claim, claimOf, type NodeEntry, type NodeTable } from './node-table.ts';
-import { groupBy } from './phrases.ts';
 import { filtersFor, isAvailable, pickGeneric, staticFilterKey } from './placement-filters.ts';
 import { failuresToAvoid, Spread } from './spread.ts';
 import { type LinkedGroups, needsResources, type TaskGroup } from './task-groups.ts';
