@@ -5,15 +5,8 @@
  * then start with `{{…}}` in its environment. Where Go prints a whole group, such as all labels at once, this
  * is an error: no program could parse it.
  */
-import { assertNever } from '../runtime/errors.ts';
-import {
-  actionError,
-  type Command,
-  type Node,
-  type Operand,
-  type Pipe,
-  parseTemplate,
-} from './template-syntax.ts';
+import { type Dialect, fillTemplate } from './template-filling.ts';
+import { actionError, type Pipe, parseTemplate } from './template-syntax.ts';
 
 /** The values for templates; nested ones are separated by dots. */
 export interface TemplateValues {
@@ -47,7 +40,7 @@ const maxCharacters = 4 * 1024 * 1024;
 /** Expands `text`. Throws `invalid-argument` that names the action that failed. */
 export function expand(text: string, values: TemplateValues, functions: TemplateFunctions = {}): string {
   if (!text.includes('{{')) return text;
-  return new Filling(functions, false).fill(parseTemplate(text), scopeOf(values));
+  return fillTemplate(parseTemplate(text), values, dialectOf(functions));
 }
 
 /**
@@ -55,150 +48,45 @@ export function expand(text: string, values: TemplateValues, functions: Template
  * each condition, and the body of a range even without elements.
  */
 export function checkTemplate(text: string, values: TemplateValues, functions: TemplateFunctions = {}): void {
-  if (text.includes('{{')) new Filling(functions, true).fill(parseTemplate(text), scopeOf(values));
+  if (text.includes('{{'))
+    fillTemplate(parseTemplate(text), values, { ...dialectOf(functions), triesAll: true });
 }
 
-interface Scope {
-  readonly dot: Value;
-  readonly variables: ReadonlyMap<string, Value>;
-  /** Whether a branch is only being tried: then missing labels are no error. */
-  readonly isTrial: boolean;
-}
-
-function scopeOf(values: TemplateValues): Scope {
-  return { dot: values, variables: new Map([['$', values]]), isTrial: false };
-}
-
-function bound(scope: Scope, names: readonly string[], values: readonly Value[]): Scope {
-  const variables = new Map(scope.variables);
-  for (const [index, name] of names.entries()) variables.set(name, values[index] ?? '');
-  return { ...scope, variables };
-}
-
-class Filling {
-  readonly #functions: TemplateFunctions;
-  readonly #triesAll: boolean;
-  #steps = 0;
-  #characters = 0;
-
-  constructor(functions: TemplateFunctions, triesAll: boolean) {
-    this.#functions = functions;
-    this.#triesAll = triesAll;
-  }
-
-  fill(nodes: readonly Node[], outer: Scope): string {
-    let text = '';
-    let scope = outer;
-    for (const node of nodes) {
-      this.#step(node);
-      switch (node.kind) {
-        case 'text':
-          text += node.text;
-          break;
-        case 'show':
-          text += shown(node.pipe, this.#evaluate(node.pipe, scope));
-          break;
-        case 'set':
-          scope = bound(scope, [node.name], [this.#evaluate(node.pipe, scope)]);
-          break;
-        case 'range':
-          text += this.#range(node, scope);
-          break;
-        case 'if':
-        case 'with':
-          text += this.#condition(node, scope);
-          break;
-        default:
-          assertNever(node);
+function dialectOf(functions: TemplateFunctions): Dialect<Value> {
+  return {
+    isTrue,
+    show,
+    follow,
+    nil(pipe) {
+      throw actionError(pipe.text, 'nil is not supported');
+    },
+    unknownVariable: (name, pipe) => actionError(pipe.text, `there is no variable ${name}`),
+    entries(value, pipe) {
+      if (typeof value !== 'object') throw actionError(pipe.text, 'range cannot iterate over a single value');
+      return Object.entries(value).sort(([one], [other]) => (one < other ? -1 : 1));
+    },
+    call(name, args, pipe) {
+      if (Object.hasOwn(functions, name)) {
+        if (args.length !== 1) throw actionError(pipe.text, `${name} takes one argument`);
+        return functions[name]!(show(args[0]!, pipe));
       }
-      this.#grow(text.length);
-    }
-    return text;
-  }
-
-  #step(node: Node): void {
-    this.#steps += 1;
-    if (this.#steps > maxSteps)
-      throw actionError(node.kind === 'text' ? '…' : node.pipe.text, `it takes more than ${maxSteps} steps`);
-  }
-
-  #grow(length: number): void {
-    this.#characters = Math.max(this.#characters, length);
-    if (this.#characters > maxCharacters)
-      throw actionError('…', `it produces more than ${maxCharacters} characters`);
-  }
-
-  #condition(node: Extract<Node, { names: readonly string[] }>, scope: Scope): string {
-    const value = this.#evaluate(node.pipe, scope);
-    const inside = bound(scope, node.names, [value]);
-    const within = { ...inside, dot: node.kind === 'with' ? value : scope.dot };
-    const isTaken = isTrue(value);
-    if (this.#triesAll) {
-      const trial = { isTrial: true };
-      if (isTaken) this.fill(node.otherwise, { ...scope, ...trial });
-      // For another task the value would be a text, like all results of templates.
-      else this.fill(node.body, { ...within, ...trial });
-    }
-    return isTaken ? this.fill(node.body, within) : this.fill(node.otherwise, scope);
-  }
-
-  #range(node: Extract<Node, { names: readonly string[] }>, scope: Scope): string {
-    const value = this.#evaluate(node.pipe, scope);
-    if (typeof value !== 'object')
-      throw actionError(node.pipe.text, 'range cannot iterate over a single value');
-    const entries = Object.entries(value).sort(([one], [other]) => (one < other ? -1 : 1));
-    const round = ([key, item]: readonly [string, Value], within: Scope): string => {
-      const values = node.names.length > 1 ? [key, item] : [item];
-      return this.fill(node.body, { ...bound(within, node.names, values), dot: item });
-    };
-    if (this.#triesAll && entries.length === 0) round(['', ''], { ...scope, isTrial: true });
-    if (entries.length === 0) return this.fill(node.otherwise, scope);
-    return entries.map((entry) => round(entry, scope)).join('');
-  }
-
-  #evaluate(pipe: Pipe, scope: Scope): Value {
-    this.#steps += 1;
-    let piped: readonly Value[] = [];
-    for (const command of pipe.commands) piped = [this.#command(command, piped, pipe, scope)];
-    return piped[0]!;
-  }
-
-  #command(command: Command, piped: readonly Value[], pipe: Pipe, scope: Scope): Value {
-    if (command.kind === 'value') return this.#operand(command.operand, pipe, scope);
-    const args = [...command.args.map((operand) => this.#operand(operand, pipe, scope)), ...piped];
-    const own = Object.hasOwn(this.#functions, command.name) ? this.#functions[command.name] : undefined;
-    if (own !== undefined) {
-      if (args.length !== 1) throw actionError(pipe.text, `${command.name} takes one argument`);
-      return own(shown(pipe, args[0]!));
-    }
-    const builtIn = Object.hasOwn(builtIns, command.name) ? builtIns[command.name] : undefined;
-    if (builtIn === undefined)
-      throw actionError(pipe.text, `"${command.name}" is not valid here: there is no such function`);
-    return builtIn(args, (reason) => actionError(pipe.text, `${command.name}: ${reason}`));
-  }
-
-  #operand(operand: Operand, pipe: Pipe, scope: Scope): Value {
-    switch (operand.kind) {
-      case 'nil':
-        throw actionError(pipe.text, 'nil is not supported');
-      case 'literal':
-        return operand.value;
-      case 'dot':
-        return follow(scope.dot, operand.path, pipe, scope);
-      case 'variable': {
-        const value = scope.variables.get(operand.name);
-        if (value === undefined) throw actionError(pipe.text, `there is no variable ${operand.name}`);
-        return follow(value, operand.path, pipe, scope);
-      }
-      case 'pipe':
-        return follow(this.#evaluate(operand.pipe, scope), operand.path, pipe, scope);
-      default:
-        return assertNever(operand);
-    }
-  }
+      if (!Object.hasOwn(builtIns, name))
+        throw actionError(pipe.text, `"${name}" is not valid here: there is no such function`);
+      return builtIns[name]!(args, (reason) => actionError(pipe.text, `${name}: ${reason}`));
+    },
+    checkLimits(node, steps, characters) {
+      if (steps > maxSteps)
+        throw actionError(
+          node.kind === 'text' ? '…' : node.pipe.text,
+          `it takes more than ${maxSteps} steps`,
+        );
+      if (characters > maxCharacters)
+        throw actionError('…', `it produces more than ${maxCharacters} characters`);
+    },
+  };
 }
 
-function follow(from: Value, path: readonly string[], { text }: Pipe, { isTrial }: Scope): Value {
+function follow(from: Value, path: readonly string[], { text }: Pipe, isTrial: boolean): Value {
   let found = from;
   for (const [index, name] of path.entries()) {
     if (found === anyLabels) return '';
@@ -216,7 +104,7 @@ function isTrue(value: Value): boolean {
   return typeof value === 'object' ? Object.keys(value).length > 0 : Boolean(value);
 }
 
-function shown(pipe: Pipe, value: Value): string {
+function show(value: Value, pipe: Pipe): string {
   if (typeof value !== 'object') return String(value);
   throw actionError(pipe.text, 'it names a map or list, not a single value');
 }
