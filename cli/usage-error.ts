@@ -2,8 +2,10 @@
  * Errors of usage, which end the program with status 2. Also docker's flags that Shoal does not support yet, which are
  * refused by name, and switches with a value (`--force=false`), which docker accepts.
  */
+
 import { type Command, Option } from 'commander';
 import { ShoalError } from '../proto/runtime/errors.ts';
+import { splitKeyValue } from '../proto/syntax/key-value.ts';
 
 /** A command line is wrong. The message names the part that is wrong and what to write instead. */
 export class UsageError extends ShoalError {
@@ -57,7 +59,7 @@ export function takeSwitchValues(program: Command, words: readonly string[]): st
       kept.push({ word });
       continue;
     }
-    const [flag, value] = splitFlag(word);
+    const [flag, value] = splitKeyValue(word, undefined);
     const option = command.options.find((one) => one.long === flag || one.short === flag);
     skipsNext = value === undefined && option?.required === true;
     if (!option || option.required || option.optional) kept.push({ word });
@@ -74,9 +76,4 @@ export function takeSwitchValues(program: Command, words: readonly string[]): st
 function takesContainerWords(command: Command): boolean {
   const path = `${command.parent?.name()} ${command.name()}`;
   return path === 'service create' || path === 'task exec';
-}
-
-function splitFlag(word: string): [string, string | undefined] {
-  const at = word.indexOf('=');
-  return at < 0 ? [word, undefined] : [word.slice(0, at), word.slice(at + 1)];
 }

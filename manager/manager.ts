@@ -6,6 +6,7 @@
  * decisions. It uses no sockets (server.ts binds it to the cluster's port), so that the simulator runs it unchanged.
  */
 
+import pLimit from 'p-limit';
 import type { BackupFacts } from '../proto/backup/backup-file.ts';
 import type { NodeId } from '../proto/objects/ids.ts';
 import { sameValue } from '../proto/objects/spec-normalization.ts';
@@ -83,8 +84,8 @@ export class Manager {
   readonly #leadership: Leadership;
   #stopped = false;
   readonly #stopWatching: () => void;
-  /** Resolves after the last entry with allocations. */
-  #lastAllocation: Promise<void> = Promise.resolve();
+  /** Runs one proposal with allocations at a time. */
+  readonly #allocating = pLimit(1);
 
   private constructor(options: ManagerOptions, store: Store, raft: RaftNode) {
     this.#options = options;
@@ -172,12 +173,7 @@ export class Manager {
    */
   async propose(changes: readonly Change[], audit?: Entry['audit']): Promise<number> {
     if (!this.#needsAllocation(changes)) return this.#proposeOnce(changes, audit);
-    const turn = this.#lastAllocation.then(() => this.#proposeWithAddresses(changes, audit));
-    this.#lastAllocation = turn.then(
-      () => {},
-      () => {},
-    );
-    return turn;
+    return this.#allocating(() => this.#proposeWithAddresses(changes, audit));
   }
 
   #needsAllocation(changes: readonly Change[]): boolean {

@@ -4,19 +4,17 @@
  * one ends it; a restarted shoald finds it again.
  */
 
-import { spawn } from 'node:child_process';
 import { chmodSync, chownSync, existsSync, mkdirSync, rmSync, statSync } from 'node:fs';
-import { createConnection, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import pLimit from 'p-limit';
+import { connected, startDetached } from '../../proto/runtime/detached-process.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, delay, type Log, within } from '../../proto/runtime/runtime.ts';
+import { type Clock, type Log, within } from '../../proto/runtime/runtime.ts';
 import type { WireTask } from '../message-conversion.ts';
 import { relaySockets } from './relay.ts';
 import { wantsClusterSocket, withClusterSocket } from './socket-mounts.ts';
 
-const startTimeoutMs = 15_000;
 const endTimeoutMs = 3_000;
-const retryMs = 20;
 const socketMode = 0o660;
 
 export interface DockerSocketOptions {
@@ -147,43 +145,13 @@ export class DockerSocket {
     const { program, directory, clock, log } = this.#options;
     mkdirSync(directory, { recursive: true, mode: 0o700 });
     this.#removeSockets();
-    const [file = '', ...parameters] = [...program, '--directory', directory];
-    // Detached and without a pipe to this process, so that it keeps running when this one ends.
-    const child = spawn(file, parameters, { detached: true, stdio: 'ignore', cwd: '/' });
-    child.unref();
-    let reason: string | undefined;
-    child.on('error', (error) => {
-      reason = messageOf(error);
-    });
-    child.on('exit', (code, signal) => {
-      reason ??= `it exited immediately (${signal ?? `exit ${code}`})`;
-    });
-    const untilMs = clock.monotonicMs() + startTimeoutMs;
-    for (;;) {
-      const relay = await connected(this.#sockets.control);
-      if (relay !== undefined) {
-        log.info({ process: child.pid }, 'shoal-relay started, for tasks that mount the Docker socket');
-        return relay;
-      }
-      if (reason === undefined && clock.monotonicMs() > untilMs) {
-        child.kill('SIGKILL');
-        reason = `it did not start within ${startTimeoutMs / 1000} s`;
-      }
-      if (reason !== undefined) {
-        throw new ShoalError('internal', `no Docker socket for the container: shoal-relay failed: ${reason}`);
-      }
-      await delay(clock, retryMs);
-    }
+    const { connection, pid } = await startDetached(
+      [...program, '--directory', directory],
+      clock,
+      () => connected(this.#sockets.control),
+      (reason) => new ShoalError('internal', `no Docker socket for the container: shoal-relay ${reason}`),
+    );
+    log.info({ process: pid }, 'shoal-relay started, for tasks that mount the Docker socket');
+    return connection;
   }
-}
-
-/** A connection to the relay; undefined when none is running. */
-function connected(path: string): Promise<Socket | undefined> {
-  return new Promise((resolve) => {
-    const socket = createConnection({ path });
-    // It must not keep this process running.
-    socket.unref();
-    socket.on('error', () => resolve(undefined));
-    socket.once('connect', () => resolve(socket));
-  });
 }

@@ -7,8 +7,10 @@
  * - simultaneous pulls of one reference are shared, and their result is used for a minute;
  * - with the image present, the registry must start to answer within three seconds.
  */
+
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
+import { untilAborted } from '../../proto/runtime/runtime.ts';
 
 const cachePullMs = 60_000;
 const firstAnswerMs = 3_000;
@@ -101,13 +103,4 @@ export class ImagePuller {
     }
     this.#triedAtMs.set(reference, this.#clock.monotonicMs());
   }
-}
-
-function untilAborted(work: Promise<void>, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const stop = (): void => reject(signal.reason);
-    if (signal.aborted) stop();
-    signal.addEventListener('abort', stop, { once: true });
-    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', stop));
-  });
 }

@@ -3,6 +3,7 @@
  * against the join token, and re-enrolment, for a node whose certificate TLS rejects. In: addresses, a token
  * or the present identity, a request. Out: verified certificates. It keeps no state and writes no files.
  */
+
 import { sign } from 'node:crypto';
 import type { NodeAvailability } from '../../proto/objects/objects.ts';
 import { rootDigestOf, verifyIdentity } from '../../proto/pki/certificate.ts';
@@ -14,7 +15,7 @@ import {
   type RpcChannel,
 } from '../../proto/rpc/grpc.ts';
 import { type ErrorCode, isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, delay } from '../../proto/runtime/runtime.ts';
+import { type Clock, delay, untilAborted } from '../../proto/runtime/runtime.ts';
 
 const callTimeoutMs = 10_000;
 const statusTimeoutMs = 30_000;
@@ -43,7 +44,7 @@ export interface Enrolment {
  */
 export async function fetchRoots(address: string, token: JoinToken, context: EnrolContext): Promise<string> {
   const deadline = context.clock.now() + callTimeoutMs;
-  const bytes = await unlessAborted(fetchUnverifiedRoot(address, { deadline }), context.signal);
+  const bytes = await untilAborted(fetchUnverifiedRoot(address, { deadline }), context.signal, stopped);
   if (rootDigestOf(bytes) !== token.rootDigest) {
     throw new ShoalError(
       'permission-denied',
@@ -65,7 +66,7 @@ export async function requestCertificate(
     identity: enrolment.identity,
   });
   try {
-    return await unlessAborted(issueAndWait(channel, enrolment, context), context.signal);
+    return await untilAborted(issueAndWait(channel, enrolment, context), context.signal, stopped);
   } finally {
     channel.close();
   }
@@ -183,13 +184,4 @@ export async function fromFirst<T>(
   throw new ShoalError('unavailable', `no manager could be reached: ${reasons}`);
 }
 
-/** The result of `promise`, or a `timeout` error as soon as `signal` fires. */
-function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-  if (!signal) return promise;
-  return new Promise((resolve, reject) => {
-    const onAbort = () => reject(new ShoalError('timeout', 'stopped before a certificate was issued'));
-    if (signal.aborted) onAbort();
-    signal.addEventListener('abort', onAbort, { once: true });
-    promise.then(resolve, reject).finally(() => signal.removeEventListener('abort', onAbort));
-  });
-}
+const stopped = () => new ShoalError('timeout', 'stopped before a certificate was issued');

@@ -7,6 +7,7 @@
  * roots that match a token's digest or come from an authenticated manager, and never lets a key leave its
  * directory.
  */
+import pLimit from 'p-limit';
 import type { NodeAvailability, NodeRole, TLSInfo } from '../../proto/objects/objects.ts';
 import { isExpired, isInTime, leadsToRoots, refuseExpired } from '../../proto/pki/certificate.ts';
 import { parseJoinToken } from '../../proto/pki/credentials.ts';
@@ -48,8 +49,8 @@ export class AgentIdentity {
   /** The managers' last error in response to a re-enrolment. */
   #reEnrolmentError: unknown;
   #renewing: Promise<HeldIdentity> | undefined;
-  /** Resolves after the last queued change of the identity; changes run one after the other. */
-  #lastChange: Promise<unknown> = Promise.resolve();
+  /** Changes of the identity run one after the other. */
+  readonly #enqueue = pLimit(1);
   /** Checks the clock of a node whose certificate has expired and is rejected. */
   #clockTimer: Timer | undefined;
   #schedule: RenewalSchedule | undefined;
@@ -141,11 +142,6 @@ export class AgentIdentity {
     return this.#enqueue(() => this.#store(identity, unlockKey));
   }
 
-  #enqueue<T>(change: () => Promise<T>): Promise<T> {
-    const result = this.#lastChange.then(change);
-    this.#lastChange = result.catch(() => undefined);
-    return result;
-  }
 
   async #store(identity: NodeIdentity, unlockKey = this.#sealedUnder): Promise<HeldIdentity> {
     const certificate = this.#calls.verifyIdentity(identity);

@@ -3,6 +3,7 @@
 import type { ListedNode } from '../../proto/api/docker.ts';
 import type { CheckedDisk, HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { type ExaminedUser, type Finding, someOf } from './finding.ts';
 import { openPortCommand } from './firewall-remedies.ts';
@@ -52,11 +53,7 @@ function errorFindings(where: string, host: HostCheck): Finding[] {
 
 /** One finding for each port of a node. */
 function portFindings({ BlockedPorts, Hosts }: HostChecks, names: ReadonlyMap<string, string>): Finding[] {
-  const groups = new Map<string, PortPath[]>();
-  for (const path of BlockedPorts) {
-    const key = `${path.To} ${path.Port} ${path.Protocol}`;
-    groups.set(key, [...(groups.get(key) ?? []), path]);
-  }
+  const groups = groupBy(BlockedPorts, ({ To, Port, Protocol }) => `${To} ${Port} ${Protocol}`);
   return [...groups.values()].map((paths) => {
     const { To, Address, Port, Protocol, Use } = paths[0]!;
     const where = names.get(To) ?? To;

@@ -1,4 +1,5 @@
 /** Parses the values of flags: durations, sizes, ports, key=value lists and others. Pure; errors are UsageErrors with the value. */
+
 import { mostPorts } from '../../proto/networks/published-ports.ts';
 import type {
   FileTarget,
@@ -9,6 +10,7 @@ import type {
 import { isShoalError } from '../../proto/runtime/errors.ts';
 import { splitWords } from '../../proto/syntax/command-line.ts';
 import { parseDuration as readDuration } from '../../proto/syntax/duration.ts';
+import { splitKeyValue, splitLabel } from '../../proto/syntax/key-value.ts';
 import { parsePorts } from '../../proto/syntax/port-syntax.ts';
 import { parseBytes as readBytes, parseCpus as readCpus } from '../../proto/syntax/quantity.ts';
 import { UsageError } from '../usage-error.ts';
@@ -88,12 +90,7 @@ export function parseChoice<T extends string>(text: string, what: string, choice
 
 /** `key=value` pairs as an object; a pair without = has an empty value. */
 export function parseLabels(pairs: readonly string[]): Record<string, string> {
-  return Object.fromEntries(
-    pairs.map((pair) => {
-      const at = pair.indexOf('=');
-      return at < 0 ? [pair, ''] : [pair.slice(0, at), pair.slice(at + 1)];
-    }),
-  );
+  return Object.fromEntries(pairs.map(splitLabel));
 }
 
 /** As parseLabels. Throws UsageError for a pair without a name, as from an empty variable. */
@@ -113,10 +110,8 @@ export function parseFields(text: string): Field[] {
   const fields = text.match(fieldForm) ?? [];
   return fields.map((quoted) => {
     const field = quoted.replace(/"((?:[^"]|"")*)"/g, (_whole, inner: string) => inner.replaceAll('""', '"'));
-    const at = field.indexOf('=');
-    return at < 0
-      ? [field.trim().toLowerCase(), 'true']
-      : [field.slice(0, at).trim().toLowerCase(), field.slice(at + 1)];
+    const [key, value] = splitKeyValue(field, 'true');
+    return [key.trim().toLowerCase(), value];
   });
 }
 

@@ -12,6 +12,7 @@
 import { asId, type ServiceId } from '../../proto/objects/ids.ts';
 import type { AutoscaleState, Service, Task } from '../../proto/objects/objects.ts';
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
+import { isAutoscaled } from '../model/services/autoscaling.ts';
 import { assertNever } from '../../proto/runtime/errors.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
 import {
@@ -53,10 +54,6 @@ export function autoscaler(usage: UsageOf): Reconciler {
       return { ...store(service, current, decision), wakeAt: now + measureEveryMs };
     },
   };
-}
-
-function isAutoscaled(service: Service): boolean {
-  return autoscaleOptions(service.Spec.Labels) !== undefined;
 }
 
 /**

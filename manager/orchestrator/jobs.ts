@@ -15,6 +15,7 @@ import type { Service, Task } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import { cronOptions } from '../../proto/options/service-options.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Change } from '../model/change.ts';
 import {
   earlier,
@@ -193,13 +194,8 @@ function goalOf({ view, service }: Pick<ServiceContext, 'view' | 'service'>) {
 function reconcileSlots(context: ServiceContext): Reconciliation {
   const { view, service } = context;
   const { completions, slots, concurrent } = goalOf(context);
-  const bySlot = new Map<number, Task[]>();
-  for (const task of relevantTasks(service, view.find('task', 'service', service.ID))) {
-    const number = task.Slot ?? 0;
-    const tasks = bySlot.get(number);
-    if (tasks) tasks.push(task);
-    else bySlot.set(number, [task]);
-  }
+  const all = relevantTasks(service, view.find('task', 'service', service.ID));
+  const bySlot = groupBy(all, (task) => task.Slot ?? 0);
   const changes = endEarlierRuns(context);
   let wakeAt: number | undefined;
   let live = 0;

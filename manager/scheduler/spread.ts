@@ -3,7 +3,9 @@
  * the other, then over nodes by the service's tasks there, then by all tasks. Nodes where the revision failed often
  * recently come last (SwarmKit's rule).
  */
+
 import type { Placement } from '../../proto/objects/objects.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { NodeEntry } from './node-table.ts';
 
 /** The number of failures within five minutes that makes the scheduler avoid a node. */
@@ -104,13 +106,7 @@ function buildTree(
 ): Leaf | Branch {
   const [labelOf, ...rest] = labels;
   if (labelOf === undefined) return buildLeaf(input, entries);
-  const groups = new Map<string, NodeEntry[]>();
-  for (const entry of entries) {
-    const value = labelOf(entry);
-    const group = groups.get(value);
-    if (group) group.push(entry);
-    else groups.set(value, [entry]);
-  }
+  const groups = groupBy(entries, labelOf);
   const values = [...groups.keys()].sort();
   const children = values.map((value) => buildTree(input, groups.get(value)!, rest));
   return { kind: 'branch', children, replicas: children.reduce((sum, child) => sum + child.replicas, 0) };

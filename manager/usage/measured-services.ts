@@ -1,8 +1,6 @@
-/** Decides what agents have to measure, and how often. Pure. */
 import type { UsageMetric } from '../../proto/generated/shoal/v1/UsageMetric.ts';
 import type { UsageSubscription } from '../../proto/generated/shoal/v1/UsageSubscription.ts';
 import type { ServiceId } from '../../proto/objects/ids.ts';
-import type { Service } from '../../proto/objects/objects.ts';
 import {
   autoscaleOptions,
   measuredService,
@@ -34,11 +32,6 @@ export function measurementsOf(view: View, scaled: Iterable<ServiceId>): UsageSu
       metrics: [...metrics.values()],
     })),
   };
-}
-
-/** Whether a service is scaled by its tasks' usage. */
-export function isAutoscaled(service: Service): boolean {
-  return autoscaleOptions(service.Spec.Labels) !== undefined;
 }
 
 /**

@@ -3,6 +3,7 @@
  * replaced, lists joined. Items of a list with the same key (a mount's target, a published port) are replaced.
  */
 
+import { splitKeyValue } from '../syntax/key-value.ts';
 import { splitPort } from '../syntax/port-syntax.ts';
 import { mountTarget } from './mount.ts';
 import type { Entry, MapTree, Path, Tree } from './yaml-tree.ts';
@@ -68,9 +69,7 @@ function assignmentsToMap(tree: Tree): Tree {
   const entries = new Map<string, Entry>();
   for (const item of tree.items) {
     if (item.kind !== 'scalar' || typeof item.value !== 'string') return tree;
-    const at = item.value.indexOf('=');
-    const name = at < 0 ? item.value : item.value.slice(0, at);
-    const value = at < 0 ? null : item.value.slice(at + 1);
+    const [name, value] = splitKeyValue(item.value, null);
     entries.set(name, { at: item.at, value: { kind: 'scalar', at: item.at, value } });
   }
   return { kind: 'map', at: tree.at, entries };

@@ -3,11 +3,13 @@
  * one for each request. Out: responses as JSON or streams, and the API version that both sides support. The only
  * state is the engine's last reported API version.
  */
+
 import http, { type IncomingHttpHeaders, type IncomingMessage } from 'node:http';
 import { Duplex } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { type ErrorCode, isShoalError, messageOf, ShoalError } from '../runtime/errors.ts';
 import type { Clock } from '../runtime/runtime.ts';
+import { untilAborted } from '../runtime/runtime.ts';
 import { maximumMinor } from '../runtime/version.ts';
 
 /** Clients ping before anything else, so an engine that hangs must not delay the response for long. */
@@ -170,7 +172,7 @@ export class EngineClient {
   #send({ method, path, query = {}, body, headers, signal }: EngineRequest): Promise<IncomingMessage> {
     const search = new URLSearchParams();
     for (const [key, value] of Object.entries(query)) if (value !== undefined) search.set(key, String(value));
-    return new Promise((resolve, reject) => {
+    const sent = new Promise<IncomingMessage>((resolve, reject) => {
       signal?.throwIfAborted();
       const outgoing = http.request({
         method,
@@ -187,24 +189,16 @@ export class EngineClient {
           ),
         signal,
       });
-      // Node reports an abort only when the connection is open, and opening it may take minutes.
-      const abort = (): void => reject(signal?.reason);
-      signal?.addEventListener('abort', abort);
-      const respond = (response: IncomingMessage): void => {
-        signal?.removeEventListener('abort', abort);
-        resolve(response);
-      };
-      outgoing.once('response', respond);
+      outgoing.once('response', resolve);
       outgoing.once('upgrade', (response, socket, head) => {
         socket.unshift(head);
-        respond(response);
+        resolve(response);
       });
-      outgoing.on('error', (error) => {
-        signal?.removeEventListener('abort', abort);
-        reject(engineUnavailable(error));
-      });
+      outgoing.on('error', (error) => reject(engineUnavailable(error)));
       outgoing.end(typeof body === 'object' ? JSON.stringify(body) : body);
     });
+    // Node reports an abort only when the connection is open, and opening it may take minutes.
+    return untilAborted(sent, signal);
   }
 }
 

@@ -2,7 +2,9 @@
  * A service's endpoint: its published ports with all defaults set. It is stored when the service is created, and
  * the allocator completes it.
  */
+
 import type { EndpointSpec, PortConfig, Service, ServiceSpec } from '../objects/objects.ts';
+import { groupBy } from '../runtime/grouping.ts';
 
 /** The range of ports assigned to services that publish one without a number, as in Docker. */
 export const openPorts = { first: 30_000, last: 32_767 };
@@ -20,13 +22,10 @@ export const mostPorts = 20_000;
 export function endpointOf(service: Pick<Service, 'Spec' | 'Endpoint'>): Service['Endpoint'] {
   const asked = service.Spec.EndpointSpec;
   const specified = (asked?.Ports ?? []).map(withDefaults);
-  const given = new Map<string, PortConfig[]>();
-  for (const port of service.Endpoint.Ports ?? []) {
-    if (!isIngressPort(port) || !port.PublishedPort) continue;
-    const same = given.get(targetKey(port));
-    if (same) same.push(port);
-    else given.set(targetKey(port), [port]);
-  }
+  const published = (service.Endpoint.Ports ?? []).filter(
+    (port) => isIngressPort(port) && port.PublishedPort,
+  );
+  const given = groupBy(published, targetKey);
   const ports = specified.map((port): PortConfig => {
     if (!isIngressPort(port) || port.PublishedPort) return port;
     return given.get(targetKey(port))?.shift() ?? port;

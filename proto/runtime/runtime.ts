@@ -58,6 +58,21 @@ export function within<T>(clock: Clock, timeoutMs: number, work: Promise<T>): Pr
   });
 }
 
+/** The result of `work`, or a rejection as soon as `signal` fires: with `error()`, else with the signal's reason. */
+export function untilAborted<T>(
+  work: Promise<T>,
+  signal: AbortSignal | undefined,
+  error = (): unknown => signal?.reason,
+): Promise<T> {
+  if (!signal) return work;
+  return new Promise((resolve, reject) => {
+    const stop = (): void => reject(error());
+    if (signal.aborted) stop();
+    signal.addEventListener('abort', stop, { once: true });
+    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', stop));
+  });
+}
+
 /** Resolves after `delayMs` of the clock's time. */
 export function delay(clock: Clock, delayMs: number): Promise<void> {
   return new Promise((resolve) => {

@@ -10,6 +10,7 @@ import type { GenericResource } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, type Random, silentLog } from '../../../proto/runtime/runtime.ts';
 import { paddedRegistryAuth } from '../../../proto/syntax/image-registry.ts';
+import { splitLabel } from '../../../proto/syntax/key-value.ts';
 import { diskUseOf } from '../disk-use.ts';
 import type {
   ContainerRequest,
@@ -110,7 +111,7 @@ export class DockerEngine implements Engine {
       nanoCpus: info.NCPU * 1e9,
       memoryBytes: info.MemTotal,
       engineVersion: info.ServerVersion,
-      labels: Object.fromEntries((info.Labels ?? []).map(keyAndValue)),
+      labels: Object.fromEntries((info.Labels ?? []).map(splitLabel)),
       plugins,
       genericResources: info.GenericResources ?? [],
       disk: await diskUseOf(info.DockerRootDir),
@@ -406,11 +407,6 @@ function containerPath(containerId: string, rest = ''): string {
 
 function labelFilters(labels: Readonly<Record<string, string>>): string[] {
   return Object.entries(labels).map(([key, value]) => (value === '' ? key : `${key}=${value}`));
-}
-
-function keyAndValue(label: string): [string, string] {
-  const at = label.indexOf('=');
-  return at === -1 ? [label, ''] : [label.slice(0, at), label.slice(at + 1)];
 }
 
 /** Whether the log driver adds attributes to each line. */

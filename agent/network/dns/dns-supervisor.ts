@@ -4,13 +4,14 @@
  * replaced: the new one is ready to listen before the old one exits, so that DNS queries fail only for a
  * moment. That of 0.2.0 listens on another port, and exits once the rules lead to the new one. One that has ended is started again.
  */
-import { spawn } from 'node:child_process';
+
 import { mkdir, readdir, rm } from 'node:fs/promises';
-import { createConnection, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
+import { connected, startDetached } from '../../../proto/runtime/detached-process.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import { type Clock, delay, type Log, within } from '../../../proto/runtime/runtime.ts';
+import { type Clock, type Log, within } from '../../../proto/runtime/runtime.ts';
 import { type DesiredDataPlane, emptyDataPlane } from '../desired-state.ts';
 import { onLines, type ProcessMessage, type SupervisorMessage, sendLine } from './dns-control-protocol.ts';
 import type { DnsResponder } from './dns-server.ts';
@@ -19,11 +20,8 @@ import type { ContainerKind, LocalContainer } from './dns-zone.ts';
 /** Programming rules waits no longer than this for the DNS process. */
 const stateTimeoutMs = 1_000;
 const listenTimeoutMs = 10_000;
-/** From the start of the process until it accepts connections. */
-const startTimeoutMs = 15_000;
 const helloTimeoutMs = 3_000;
 const endTimeoutMs = 3_000;
-const retryMs = 20;
 const socketName = /^names-\d+\.sock$/;
 
 export interface DnsSupervisorOptions {
@@ -180,31 +178,14 @@ export class DnsSupervisor implements DnsResponder {
     let number = 1;
     while (taken.has(`names-${number}.sock`)) number += 1;
     const path = join(folder, `names-${number}.sock`);
-    const [file = '', ...parameters] = [...program, '--socket', path, '--version', version];
-    // Detached and without a pipe to this process, so that it keeps running when this one ends.
-    const child = spawn(file, parameters, { detached: true, stdio: 'ignore', cwd: '/' });
-    child.unref();
-    let reason: string | undefined;
-    child.on('error', (error) => {
-      reason = messageOf(error);
-    });
-    child.on('exit', (code, signal) => {
-      reason ??= `the DNS process exited (${signal ?? `exit ${code}`})`;
-    });
-    const sinceMs = clock.monotonicMs();
-    for (;;) {
-      const link = await this.#connect(path);
-      if (link !== undefined) {
-        log.info({ process: link.pid }, 'DNS process started');
-        return link;
-      }
-      if (reason === undefined && clock.monotonicMs() - sinceMs > startTimeoutMs) {
-        child.kill('SIGKILL');
-        reason = `the DNS process did not start within ${startTimeoutMs / 1000} s`;
-      }
-      if (reason !== undefined) throw new ShoalError('unavailable', reason);
-      await delay(clock, retryMs);
-    }
+    const { connection } = await startDetached(
+      [...program, '--socket', path, '--version', version],
+      clock,
+      () => this.#connect(path),
+      (reason) => new ShoalError('unavailable', `the DNS process ${reason}`),
+    );
+    log.info({ process: connection.pid }, 'DNS process started');
+    return connection;
   }
 
   /** Undefined: no process is listening. Throws 'unavailable' when one is and does not answer. */
@@ -241,7 +222,6 @@ class Link {
     this.#socket = socket;
     this.#clock = clock;
     // It must not keep this process running.
-    socket.unref();
     this.closed = new Promise((resolve) => socket.once('close', () => resolve()));
     socket.on('error', () => socket.destroy());
     void this.closed.then(() => {
@@ -312,12 +292,4 @@ class Link {
 interface PromiseWithResolversOf<T> {
   readonly resolve: (value: T) => void;
   readonly reject: (error: Error) => void;
-}
-
-function connected(path: string): Promise<Socket | undefined> {
-  return new Promise((resolve) => {
-    const socket = createConnection({ path });
-    socket.once('error', () => resolve(undefined));
-    socket.once('connect', () => resolve(socket));
-  });
 }

@@ -3,6 +3,7 @@
  * the store, and diagnostic queries to the node where the connection starts and to those of the tasks where it may
  * end. A real DNS query and real connections then test what these report (trace-probes.ts).
  */
+
 import { Router } from 'express';
 import {
   type NetworkTrace,
@@ -18,6 +19,7 @@ import type { NetworkId, NodeId, TaskId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Task } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import { clusterAttachments } from '../../model/networks/network-attachment.ts';
 import { reasonOf } from '../../model/task-reason.ts';
@@ -179,12 +181,10 @@ async function arrivalsOf(
   ways: readonly TraceWay[],
 ): Promise<Map<TraceTarget, TraceStep[]>> {
   type Arrived = readonly [TraceTarget, TraceStep[]];
-  const byNode = new Map<string, TraceTarget[]>();
-  for (const target of ways.flatMap(({ targets }) => targets ?? [])) {
-    if ((target.steps ?? []).some(({ breaks }) => breaks)) continue;
-    const nodeId = target.node_id ?? '';
-    byNode.set(nodeId, [...(byNode.get(nodeId) ?? []), target]);
-  }
+  const unbroken = ways
+    .flatMap(({ targets }) => targets ?? [])
+    .filter(({ steps }) => !steps?.some(({ breaks }) => breaks));
+  const byNode = groupBy(unbroken, (target) => target.node_id ?? '');
   const answers = await Promise.all(
     [...byNode].map(async ([nodeId, targets]): Promise<Arrived[]> => {
       const node = view.get('node', nodeId as NodeId);

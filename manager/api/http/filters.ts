@@ -1,8 +1,10 @@
 /** The `filters` parameter of lists: parsed, checked and matched as the Docker Engine does. */
+
 import { createContext, Script } from 'node:vm';
 import type { Request } from 'express';
 import type { Labels } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { splitLabel } from '../../../proto/syntax/key-value.ts';
 import { jsonFault } from './json.ts';
 import { query } from './request.ts';
 
@@ -136,12 +138,6 @@ export function untilOf(filters: Filters, nowMs: number): number | undefined {
     'invalid-argument',
     `invalid value for the filter until: "${text}" is neither a time nor a duration`,
   );
-}
-
-/** Splits `key=value`; the value is empty when there is no "=". */
-export function splitLabel(text: string): [key: string, value: string] {
-  const at = text.indexOf('=');
-  return at < 0 ? [text, ''] : [text.slice(0, at), text.slice(at + 1)];
 }
 
 /** The values of a filter that accepts only the words in `all`. Like Docker it ignores case. */

@@ -8,6 +8,7 @@ import { stackLabel } from '../../../proto/objects/objects.ts';
 import { cronOptions } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Random } from '../../../proto/runtime/runtime.ts';
+import { splitLabel } from '../../../proto/syntax/key-value.ts';
 import type { Change } from '../../model/change.ts';
 import {
   createServiceChanges,
@@ -25,7 +26,6 @@ import {
   matchesExactly,
   matchesPrefix,
   readFilters,
-  splitLabel,
   valuesOf,
 } from '../http/filters.ts';
 import { lookup } from '../http/lookup.ts';

@@ -7,7 +7,7 @@ import type { SwarmInfo } from '../../../proto/api/docker.ts';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { lockedMessage } from '../../../proto/pki/credentials.ts';
 import { assertNever, messageOf } from '../../../proto/runtime/errors.ts';
-import type { Timer } from '../../../proto/runtime/runtime.ts';
+import { within } from '../../../proto/runtime/runtime.ts';
 import { minimumMinor } from '../../../proto/runtime/version.ts';
 import type { ApiHost, EngineFacts, ManagedCluster, Membership } from '../api-host.ts';
 import { clusterResponse } from '../http/object-responses.ts';
@@ -42,11 +42,7 @@ export function systemRoutes(host: ApiHost, engine: EngineClient): Router {
  * it.
  */
 async function engineFacts(host: ApiHost): Promise<EngineFacts | undefined> {
-  let timer: Timer | undefined;
-  const late = new Promise<undefined>((resolve) => {
-    timer = host.clock.after(engineTimeoutMs, () => resolve(undefined));
-  });
-  return Promise.race([host.engine(), late]).finally(() => timer?.cancel());
+  return within(host.clock, engineTimeoutMs, host.engine());
 }
 
 /** Headers of the ping. Clients choose features by the engine's own headers, such as the kind of builder. */

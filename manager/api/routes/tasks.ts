@@ -3,6 +3,7 @@ import { Router } from 'express';
 import type { NodeId, ServiceId } from '../../../proto/objects/ids.ts';
 import { type Service, stackLabel, type Task } from '../../../proto/objects/objects.ts';
 import { taskStates } from '../../../proto/objects/task-state.ts';
+import { splitLabel } from '../../../proto/syntax/key-value.ts';
 import { dirtyTest } from '../../model/services/dirty-task.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
@@ -13,7 +14,6 @@ import {
   matchesExactly,
   matchesPrefix,
   readFilters,
-  splitLabel,
   valuesOf,
   wordsOf,
 } from '../http/filters.ts';

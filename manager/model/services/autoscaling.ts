@@ -150,3 +150,8 @@ export interface TaskUsage {
 
 /** The newest sample of a task, however old; undefined when there is none. */
 export type UsageOf = (taskId: TaskId) => TaskUsage | undefined;
+
+/** Whether a service is scaled by its tasks' usage. */
+export function isAutoscaled(service: Service): boolean {
+  return autoscaleOptions(service.Spec.Labels) !== undefined;
+}

@@ -201,10 +201,6 @@ export class ChunkAssembly {
     this.#totalBytes = totalBytes;
   }
 
-  get receivedBytes(): number {
-    return this.#receivedBytes;
-  }
-
   /** Throws 'invalid-argument' when the chunk does not follow the one before it. */
   add(offset: number, data: Uint8Array): void {
     if (offset !== this.#receivedBytes || offset + data.length > this.#totalBytes) {

@@ -28,8 +28,6 @@ export interface PeersOptions {
   readonly identity: () => NodeIdentity;
   readonly clock: Clock;
   readonly log: Log;
-  /** Time limit of a forwarded request. Default 10 s. */
-  readonly forwardTimeoutMs?: number;
   readonly keepalive?: Keepalive;
   /** See LinkTiming. */
   readonly timeoutFactor?: () => number;
@@ -51,7 +49,7 @@ export interface Peers extends RaftTransport {
   close(): void;
 }
 
-const defaultForwardTimeoutMs = 10_000;
+const forwardTimeoutMs = 10_000;
 
 /** Creates the transport, which connects to no member before setMembers is called. */
 export function createPeers(options: PeersOptions): Peers {
@@ -165,7 +163,7 @@ class GrpcPeers implements Peers {
       sendSnapshot: (offer) => sendSnapshot({ ...connectionOptions, address }, offer),
       clock,
       log,
-      requestTimeoutMs: this.#options.forwardTimeoutMs ?? defaultForwardTimeoutMs,
+      requestTimeoutMs: forwardTimeoutMs,
       receive: (message) => this.#node?.receive(message),
       unreachable: () => this.#node?.reportUnreachable(raftId),
       gone: () => this.#node?.reportGone(raftId),
