@@ -7,8 +7,10 @@
  * A leader that does not answer is dead or busy. Its session is kept while other managers are asked for the
  * leader: opening a session costs a busy leader more than all heartbeats of a minute.
  */
+
+import { noCertificate } from '../proto/rpc/caller-identity.ts';
 import { isDuplicateNode } from '../proto/rpc/duplicate-node.ts';
-import { type NodeIdentity, noCertificate } from '../proto/rpc/grpc.ts';
+import type { NodeIdentity } from '../proto/rpc/grpc.ts';
 import { afterReading } from '../proto/runtime/after-pending-input.ts';
 import { isShoalError, messageOf, ShoalError } from '../proto/runtime/errors.ts';
 import type { Clock, Log, Random, Timer } from '../proto/runtime/runtime.ts';

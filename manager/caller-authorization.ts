@@ -12,7 +12,7 @@ import {
   callerValidFromMs,
   type RequireCaller,
   requireRole,
-} from '../proto/rpc/grpc.ts';
+} from '../proto/rpc/caller-identity.ts';
 import { ShoalError } from '../proto/runtime/errors.ts';
 import type { View } from './model/view.ts';
 import type { RaftNode } from './raft/raft-node.ts';

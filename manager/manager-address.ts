@@ -2,7 +2,10 @@
  * Changes a manager's address in the Raft group. In: the address that the manager advertises now. Out: a membership
  * change, from which the other managers, the agents and the join commands get that address.
  */
-import type { NodeIdentity, RequireCaller, RpcServer } from '../proto/rpc/grpc.ts';
+
+import type { RequireCaller } from '../proto/rpc/caller-identity.ts';
+import type { NodeIdentity } from '../proto/rpc/grpc.ts';
+import type { RpcServer } from '../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../proto/rpc/grpc-status.ts';
 import { withManagerChannel } from '../proto/rpc/manager-channel.ts';
 import { isShoalError, messageOf, ShoalError } from '../proto/runtime/errors.ts';

@@ -6,7 +6,8 @@
 
 import type { ClusterId } from '../proto/objects/ids.ts';
 import { Admission } from '../proto/rpc/connection-admission.ts';
-import { createRpcServer, type NodeIdentity, type RpcServer } from '../proto/rpc/grpc.ts';
+import type { NodeIdentity } from '../proto/rpc/grpc.ts';
+import { createRpcServer, type RpcServer } from '../proto/rpc/grpc-server.ts';
 import type { Log } from '../proto/runtime/runtime.ts';
 import { splitHostPort } from '../proto/syntax/host-port.ts';
 import type { ManagedCluster } from './api/api-host.ts';

@@ -142,7 +142,6 @@ export class AgentIdentity {
     return this.#enqueue(() => this.#store(identity, unlockKey));
   }
 
-
   async #store(identity: NodeIdentity, unlockKey = this.#sealedUnder): Promise<HeldIdentity> {
     const certificate = this.#calls.verifyIdentity(identity);
     refuseExpired(certificate, this.#options.clock.now());

@@ -5,12 +5,12 @@
 import type { NodeAvailability } from '../../proto/objects/objects.ts';
 import { versionMetadataKey } from '../../proto/pki/credentials.ts';
 import {
-  type HandlersOf,
   peerCertificateDigest,
   peerIdentity,
   type RequireCaller,
   requireRole,
-} from '../../proto/rpc/grpc.ts';
+} from '../../proto/rpc/caller-identity.ts';
+import type { HandlersOf } from '../../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Applicant, CertificateIssuer } from './certificate-issuer.ts';

@@ -7,7 +7,8 @@ import * as grpc from '@grpc/grpc-js';
 import type { SessionHeartbeat } from '../../proto/generated/shoal/v1/SessionHeartbeat.ts';
 import type { SessionHeartbeatResponse } from '../../proto/generated/shoal/v1/SessionHeartbeatResponse.ts';
 import { asId, type NetworkId, type NodeId } from '../../proto/objects/ids.ts';
-import { type RequireCaller, type RpcServer, requireRole } from '../../proto/rpc/grpc.ts';
+import { type RequireCaller, requireRole } from '../../proto/rpc/caller-identity.ts';
+import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import {
   failStream,
   heartbeatStreamHeader,

@@ -7,7 +7,9 @@ import type { PublishLogsMessage__Output as WirePublish } from '../../proto/gene
 import type { SubscribeLogsMessage__Output as WireLines } from '../../proto/generated/docker/swarmkit/v1/SubscribeLogsMessage.ts';
 import type { SubscribeLogsRequest__Output as WireLogRequest } from '../../proto/generated/docker/swarmkit/v1/SubscribeLogsRequest.ts';
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
-import { type RequireCaller, type RpcChannel, type RpcServer, requireRole } from '../../proto/rpc/grpc.ts';
+import { type RequireCaller, requireRole } from '../../proto/rpc/caller-identity.ts';
+import type { RpcChannel } from '../../proto/rpc/grpc.ts';
+import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { fromGrpcError, streamHandler, toGrpcStatus } from '../../proto/rpc/grpc-status.ts';
 import { closeWith, type Sink, type StreamHandle, sinkOf } from '../../proto/rpc/grpc-stream.ts';
 import type { LogBroker } from './broker.ts';

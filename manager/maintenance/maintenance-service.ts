@@ -1,6 +1,7 @@
 /** gRPC bindings of the maintenance of hosts. They check roles and have no state. */
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
-import type { RequireCaller, RpcServer } from '../../proto/rpc/grpc.ts';
+import type { RequireCaller } from '../../proto/rpc/caller-identity.ts';
+import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
 import { duplexHandler, sinkOf } from '../../proto/rpc/grpc-stream.ts';
 import type { Maintenance } from './maintenance.ts';

@@ -12,12 +12,12 @@
 import { asId, type ServiceId } from '../../proto/objects/ids.ts';
 import type { AutoscaleState, Service, Task } from '../../proto/objects/objects.ts';
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
-import { isAutoscaled } from '../model/services/autoscaling.ts';
 import { assertNever } from '../../proto/runtime/errors.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
 import {
   type AutoscaleOptions,
   autoscaleOptions,
+  isAutoscaled,
   measuredService,
   measureEveryMs,
   metricKey,

@@ -1,7 +1,9 @@
 /** How a manager enters and leaves the Raft group: both sides of shoal.v1.Membership, and the ways to start. */
 import type { NodeId } from '../../proto/objects/ids.ts';
-import type { RequireCaller } from '../../proto/rpc/grpc.ts';
-import { type NodeIdentity, type RpcServer, requireRole } from '../../proto/rpc/grpc.ts';
+import type { RequireCaller } from '../../proto/rpc/caller-identity.ts';
+import { requireRole } from '../../proto/rpc/caller-identity.ts';
+import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
+import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';

@@ -1,5 +1,5 @@
 /** The list of the gRPC services that a manager offers to agents and to other managers, apart from Raft. */
-import type { RpcServer } from '../../proto/rpc/grpc.ts';
+import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
 import { certificateHandlers } from '../ca/certificate-service.ts';
 import { callerAuthorization } from '../caller-authorization.ts';

@@ -8,11 +8,15 @@ import type { UsageReport } from '../../proto/generated/shoal/v1/UsageReport.ts'
 import type { UsageSubscription } from '../../proto/generated/shoal/v1/UsageSubscription.ts';
 import { asId, type NodeId, type ServiceId, type TaskId } from '../../proto/objects/ids.ts';
 import type { Service } from '../../proto/objects/objects.ts';
-import { isAutoscaled } from '../model/services/autoscaling.ts';
 import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
-import { autoscaleOptions, type TaskUsage, type UsageOf } from '../model/services/autoscaling.ts';
+import {
+  autoscaleOptions,
+  isAutoscaled,
+  type TaskUsage,
+  type UsageOf,
+} from '../model/services/autoscaling.ts';
 import type { Commit, StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
 import { measurementsOf, totalsPeriodMs } from './measured-services.ts';

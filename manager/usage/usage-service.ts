@@ -1,6 +1,7 @@
 /** gRPC binding of the usage collector on the cluster's port. It checks roles and has no state. */
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
-import { type RequireCaller, type RpcServer, requireRole } from '../../proto/rpc/grpc.ts';
+import { type RequireCaller, requireRole } from '../../proto/rpc/caller-identity.ts';
+import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
 import { duplexHandler, sinkOf } from '../../proto/rpc/grpc-stream.ts';
 import type { UsageCollector } from './usage-collector.ts';

@@ -8,7 +8,8 @@ import { LogBroker, notLeader } from '../../manager/logs/broker.ts';
 import { registerLogs } from '../../manager/logs/log-service.ts';
 import type { SubscribeLogsMessage__Output } from '../../proto/generated/docker/swarmkit/v1/SubscribeLogsMessage.ts';
 import { asId } from '../../proto/objects/ids.ts';
-import { createRpcServer, type NodeIdentity, type RpcServer } from '../../proto/rpc/grpc.ts';
+import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
+import { createRpcServer, type RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
 import {
   makeCluster,

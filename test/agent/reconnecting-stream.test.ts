@@ -7,7 +7,7 @@ import {
   type StreamHandlers,
 } from '../../agent/dispatcher-client.ts';
 import { ReconnectingStream, type ReconnectingStreamHandlers } from '../../agent/reconnecting-stream.ts';
-import { createRpcServer, type RpcServer } from '../../proto/rpc/grpc.ts';
+import { createRpcServer, type RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { duplexHandler, sinkOf } from '../../proto/rpc/grpc-stream.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { delay, silentLog } from '../../proto/runtime/runtime.ts';

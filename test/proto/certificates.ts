@@ -2,7 +2,8 @@
 import 'reflect-metadata';
 import { webcrypto } from 'node:crypto';
 import * as x509 from '@peculiar/x509';
-import type { NodeIdentity, Role } from '../../proto/rpc/grpc.ts';
+import type { Role } from '../../proto/rpc/caller-identity.ts';
+import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 
 const algorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
 const usages: KeyUsage[] = ['sign', 'verify'];

@@ -15,7 +15,8 @@ import type { Member, RaftNode, RaftStart, StateMachine } from '../../../manager
 import type { CompactionPolicy } from '../../../manager/raft/snapshot/compaction.ts';
 import { createPeers } from '../../../manager/raft/transport/transport.ts';
 import { registerRaftServices } from '../../../manager/raft/transport/transport-server.ts';
-import { createRpcServer, type NodeIdentity } from '../../../proto/rpc/grpc.ts';
+import type { NodeIdentity } from '../../../proto/rpc/grpc.ts';
+import { createRpcServer } from '../../../proto/rpc/grpc-server.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { repositoryRoot, waitFor } from '../../lab/lab.ts';
 import { endProcess } from '../child-process.ts';

@@ -7,7 +7,8 @@ import { registerDispatcher } from '../../../manager/dispatcher/dispatcher-servi
 import type { AssignmentsMessage__Output } from '../../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
 import type { SessionMessage__Output } from '../../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
 import { asId } from '../../../proto/objects/ids.ts';
-import { createChannel, createRpcServer, type RpcChannel, type RpcServer } from '../../../proto/rpc/grpc.ts';
+import { createChannel, type RpcChannel } from '../../../proto/rpc/grpc.ts';
+import { createRpcServer, type RpcServer } from '../../../proto/rpc/grpc-server.ts';
 import { fromGrpcError, managerHeader } from '../../../proto/rpc/grpc-status.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';

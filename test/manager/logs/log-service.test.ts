@@ -4,7 +4,8 @@ import { registerLogs, subscribeThrough } from '../../../manager/logs/log-servic
 import { wireLogOptions } from '../../../manager/logs/message-conversion.ts';
 import type { SubscribeLogsMessage__Output } from '../../../proto/generated/docker/swarmkit/v1/SubscribeLogsMessage.ts';
 import type { SubscriptionMessage__Output } from '../../../proto/generated/docker/swarmkit/v1/SubscriptionMessage.ts';
-import { createChannel, createRpcServer, type RpcChannel, type RpcServer } from '../../../proto/rpc/grpc.ts';
+import { createChannel, type RpcChannel } from '../../../proto/rpc/grpc.ts';
+import { createRpcServer, type RpcServer } from '../../../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../../../proto/rpc/grpc-status.ts';
 import { makeRoot } from '../../proto/certificates.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';

@@ -1,17 +1,14 @@
 import assert from 'node:assert/strict';
 import { connect as connectHttp2 } from 'node:http2';
 import { connect, type TLSSocket } from 'node:tls';
+import { type PeerIdentity, peerIdentity, requireRole } from '../../../proto/rpc/caller-identity.ts';
 import {
   type ChannelOptions,
   createChannel,
-  createRpcServer,
   fetchUnverifiedRoot,
   type NodeIdentity,
-  type PeerIdentity,
-  peerIdentity,
-  type RpcServer,
-  requireRole,
 } from '../../../proto/rpc/grpc.ts';
+import { createRpcServer, type RpcServer } from '../../../proto/rpc/grpc-server.ts';
 import { streamHandler, unaryHandler } from '../../../proto/rpc/grpc-status.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { makeRoot, type TestRoot } from '../certificates.ts';

@@ -5,12 +5,8 @@ import { Dispatcher } from '../../../../manager/dispatcher/dispatcher.ts';
 import { registerDispatcher } from '../../../../manager/dispatcher/dispatcher-service.ts';
 import { asId, type NodeId } from '../../../../proto/objects/ids.ts';
 import { isolationLabel } from '../../../../proto/options/isolation.ts';
-import {
-  createChannel,
-  createRpcServer,
-  type RpcChannel,
-  type RpcServer,
-} from '../../../../proto/rpc/grpc.ts';
+import { createChannel, type RpcChannel } from '../../../../proto/rpc/grpc.ts';
+import { createRpcServer, type RpcServer } from '../../../../proto/rpc/grpc-server.ts';
 import { silentLog } from '../../../../proto/runtime/runtime.ts';
 import { waitFor } from '../../../agent/wait.ts';
 import { makeRoot } from '../../../proto/certificates.ts';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { realClock } from '../../../../cli/runtime.ts';
 import { allocateShared, isShared } from '../../../../manager/event-loop/shared-memory.ts';
 import { sendSnapshot } from '../../../../manager/raft/snapshot/snapshot-sender.ts';
-import { createRpcServer } from '../../../../proto/rpc/grpc.ts';
+import { createRpcServer } from '../../../../proto/rpc/grpc-server.ts';
 import { makeRoot } from '../../../proto/certificates.ts';
 
 const clusterId = 'a'.repeat(25);

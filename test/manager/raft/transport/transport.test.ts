@@ -18,7 +18,8 @@ import {
 import { encodeMessages, withSnapshotData } from '../../../../manager/raft/transport/message-codec.ts';
 import { createPeers, ownRelease, type Peers } from '../../../../manager/raft/transport/transport.ts';
 import { registerRaftServices } from '../../../../manager/raft/transport/transport-server.ts';
-import { createChannel, createRpcServer, type RpcServer } from '../../../../proto/rpc/grpc.ts';
+import { createChannel } from '../../../../proto/rpc/grpc.ts';
+import { createRpcServer, type RpcServer } from '../../../../proto/rpc/grpc-server.ts';
 import { isShoalError, ShoalError } from '../../../../proto/runtime/errors.ts';
 import { silentLog } from '../../../../proto/runtime/runtime.ts';
 import { makeRoot, type TestRoot } from '../../../proto/certificates.ts';

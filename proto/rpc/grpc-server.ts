@@ -1,0 +1,191 @@
+/**
+ * The cluster's port. In: an address, certificates in PEM, service handlers. Out: a server for gRPC and links whose
+ * certificates can be replaced while it listens. It does not decide who may call what.
+ */
+
+import type { Http2SecureServer, ServerHttp2Session } from 'node:http2';
+import type { DetailedPeerCertificate, TLSSocket } from 'node:tls';
+import { createSecureContext } from 'node:tls';
+import * as grpc from '@grpc/grpc-js';
+import { ShoalError } from '../runtime/errors.ts';
+import type { Clock } from '../runtime/runtime.ts';
+import type { AuthenticatedCall } from './caller-identity.ts';
+import type { Admission } from './connection-admission.ts';
+import { loadPackage, type MethodsOf, maxMessageBytes, type ServiceName, windowBytes } from './grpc.ts';
+import { acceptedKeepalive, pingSilentClients } from './keepalive.ts';
+import { type Link, SocketLink } from './link.ts';
+import { chosenProtocol, linkVersionOf, linkVersions } from './link-version.ts';
+import { contextOf, type NodeIdentity } from './tls-context.ts';
+
+/**
+ * Credentials that request a client certificate without requiring it (a node that joins has none yet), and
+ * whose certificate, key and roots can be replaced while the port stays open: existing connections continue,
+ * new ones get the new identity.
+ */
+class ReplaceableServerCredentials extends grpc.ServerCredentials {
+  constructor(identity: NodeIdentity, versions: () => readonly number[]) {
+    // Not called for clients that offer no protocol.
+    const ALPNCallback = ({ protocols }: { readonly protocols: readonly string[] }) =>
+      chosenProtocol(protocols, versions());
+    super(
+      { requestCert: true, rejectUnauthorized: false, ...({ ALPNCallback } as object) },
+      contextOf(identity),
+    );
+  }
+
+  replace(identity: NodeIdentity): void {
+    this.updateSecureContextOptions(contextOf(identity));
+  }
+
+  override _equals(other: grpc.ServerCredentials): boolean {
+    return other === this;
+  }
+}
+
+/** The cluster's gRPC port. */
+export interface RpcServer {
+  /** Registers a service's handlers, before or after listen. Throws when it is already registered. */
+  addService<Name extends ServiceName>(name: Name, handlers: HandlersOf<Name>): void;
+  /** Sets the handler of links that are opened to this port; without one they are closed. */
+  acceptLinks(accept: (link: Link, call: AuthenticatedCall) => void, clock: Clock): void;
+  /** Listens on `host:port` (port 0: any); returns the port. */
+  listen(address: string): Promise<number>;
+  /** Uses this certificate, and verifies clients by these roots, for new connections from now on. */
+  setIdentity(identity: NodeIdentity): void;
+  /** Closes all connections and the port. */
+  close(): Promise<void>;
+}
+
+/** The handlers of a service; calls of missing methods fail with UNIMPLEMENTED. */
+export type HandlersOf<Name extends ServiceName> = Partial<{
+  [M in keyof MethodsOf<Name>]: HandlerOf<MethodsOf<Name>[M]>;
+}>;
+
+type HandlerOf<Definition> = Definition extends {
+  requestDeserialize: (bytes: Buffer) => infer Request;
+  responseSerialize: (value: infer Response) => Buffer;
+}
+  ?
+      | grpc.handleUnaryCall<Request, Response>
+      | grpc.handleServerStreamingCall<Request, Response>
+      | grpc.handleClientStreamingCall<Request, Response>
+      | grpc.handleBidiStreamingCall<Request, Response>
+  : never;
+
+export interface RpcServerOptions {
+  /** The node's own identity. */
+  readonly credentials: NodeIdentity;
+  /** Versions of the link protocol; absent: those of this release. */
+  readonly versions?: () => readonly number[];
+  /** Limits new connections; absent: all are accepted at once. */
+  readonly admission?: Admission;
+  /** For pings, which find clients that are gone; absent: none are sent. */
+  readonly clock?: Clock;
+  /** How many times longer than usual a client may be silent at present; absent: 1. */
+  readonly timeoutFactor?: () => number;
+}
+
+/** Creates the cluster's gRPC server, without listening. */
+export function createRpcServer(options: RpcServerOptions): RpcServer {
+  const services = loadPackage();
+  const credentials = new ReplaceableServerCredentials(
+    options.credentials,
+    options.versions ?? (() => linkVersions),
+  );
+  const server = new grpc.Server({
+    'grpc.max_receive_message_length': maxMessageBytes,
+    'grpc.enable_channelz': 0,
+    'grpc.max_send_message_length': maxMessageBytes,
+  });
+  const links = new Set<TLSSocket>();
+  let acceptLink: (socket: TLSSocket) => void = (socket) => socket.destroy();
+  return {
+    acceptLinks(accept, clock) {
+      acceptLink = (socket) => {
+        links.add(socket);
+        socket.on('close', () => links.delete(socket));
+        const timing = { clock, ...acceptedKeepalive };
+        accept(new SocketLink(socket, 'accepting', timing), callOf(socket));
+      };
+    },
+    addService(name, handlers) {
+      server.addService(services[name].service, handlers as grpc.UntypedServiceImplementation);
+    },
+    listen(address) {
+      return new Promise((resolve, reject) => {
+        server.bindAsync(address, credentials, (error, port) => {
+          if (error !== null) {
+            const reason = /EADDRINUSE/.test(error.message)
+              ? 'another process uses this port; stop that process, or choose another address with --listen-addr'
+              : error.message;
+            reject(new ShoalError('unavailable', `cannot listen on ${address}: ${reason}`));
+            return;
+          }
+          const { admission, clock } = options;
+          for (const http2Server of http2ServersOf(server)) {
+            routeProtocols(http2Server, (socket) => acceptLink(socket));
+            widenWindow(http2Server);
+            admission?.guard(http2Server);
+            if (clock) http2Server.on('session', pingSilentClients(clock, options.timeoutFactor));
+          }
+          resolve(port);
+        });
+      });
+    },
+    setIdentity(identity) {
+      // Created here first, so that an invalid certificate or key throws to the caller.
+      createSecureContext(contextOf(identity));
+      credentials.replace(identity);
+    },
+    close() {
+      for (const socket of links) socket.destroy();
+      options.admission?.close();
+      server.forceShutdown();
+      return Promise.resolve();
+    },
+  };
+}
+
+/**
+ * Serves links and gRPC on one port. Connections without an application protocol count as HTTP/2: a stock
+ * Docker Engine offers none in its TLS handshakes after it has renewed its certificate (seen with 20.10.24).
+ * Go's HTTP/2 server, which such engines expect, accepts that; Node's would close the connection.
+ */
+function routeProtocols(http2Server: Http2SecureServer, acceptLink: (socket: TLSSocket) => void): void {
+  const http2Listeners = http2Server.listeners('secureConnection');
+  http2Server.removeAllListeners('secureConnection');
+  http2Server.on('secureConnection', (socket: TLSSocket) => {
+    if (linkVersionOf(socket.alpnProtocol) !== undefined) {
+      acceptLink(socket);
+      return;
+    }
+    if (socket.alpnProtocol === false) socket.alpnProtocol = 'h2';
+    // Cached, because it is read at every call, and parsing it costs more than answering a heartbeat.
+    const certificate = socket.getPeerCertificate();
+    socket.getPeerCertificate = () => certificate as DetailedPeerCertificate;
+    for (const listener of http2Listeners) listener.call(http2Server, socket);
+  });
+}
+
+/** Sets this server's receive windows to windowBytes; grpc-js leaves them at 64 KiB. */
+function widenWindow(http2Server: Http2SecureServer): void {
+  http2Server.updateSettings({ initialWindowSize: windowBytes });
+  http2Server.on('session', (session: ServerHttp2Session) => session.setLocalWindowSize(windowBytes));
+}
+
+/** grpc-js has no public access to its HTTP/2 servers. */
+function http2ServersOf(server: grpc.Server): Http2SecureServer[] {
+  const { http2Servers } = server as unknown as { http2Servers?: Map<Http2SecureServer, unknown> };
+  if (!http2Servers?.size)
+    throw new ShoalError('internal', 'this version of grpc-js keeps its servers elsewhere');
+  return [...http2Servers.keys()];
+}
+
+/** A link's caller, with the interface of a gRPC call. */
+function callOf(socket: TLSSocket): AuthenticatedCall {
+  const certificate = socket.authorized ? socket.getPeerCertificate() : undefined;
+  return {
+    getAuthContext: () => (certificate?.raw ? { sslPeerCertificate: certificate } : {}),
+    getPath: () => String(socket.alpnProtocol),
+  };
+}
