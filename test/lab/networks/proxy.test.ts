@@ -109,6 +109,7 @@ describe('lab: published ports without nft', () => {
   it('the node reports what it supports, the reason, and what would add the rest', async () => {
     const { Labels } = (await nodeNamed(first, 'h2')).Description.Engine;
     assert.equal(Labels['shoal.dataplane'], 'proxy');
+    assert.equal(Labels['shoal.dataplane.cause'], 'nftables');
     assert.match(
       Labels['shoal.dataplane.missing'] ?? '',
       /^nftables can't be used \(install nftables 1.0.2 or newer\): nft: the program is not installed$/,

@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
+import { isBlockedByReplaced } from '../../../manager/model/services/blocked-replacement.ts';
 import { NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule } from '../../../manager/scheduler/scheduler.ts';
 import { groupByRevision } from '../../../manager/scheduler/task-groups.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
+import type { Task } from '../../../proto/objects/objects.ts';
 import { now, type SpecOver, World } from './world.ts';
 
 const mebibyte = 2 ** 20;
@@ -92,5 +94,20 @@ describe('scheduler: a task that starts when the one that it replaces has stoppe
     const [, next, further] = nodesOf(world, 'web');
     assert.match(next!, /insufficient memory.*; the task that it replaces holds .*update order stop-first$/);
     assert.match(further!, /insufficient memory[^;]*$/);
+    const blocked = () => world.store.list('task').filter(isBlockedByReplaced);
+    assert.deepEqual(
+      blocked().map(({ Status }) => Status.Err),
+      [next],
+    );
+    // A leader of 0.2.0 wrote only the text.
+    const [
+      {
+        ID: id,
+        Status: { BlockedAt: _, ...Status },
+      },
+    ] = blocked() as [Task];
+    world.apply([{ op: 'merge', kind: 'task', id, fields: { Status } }]);
+    run(world);
+    assert.equal(blocked().length, 1);
   });
 });
