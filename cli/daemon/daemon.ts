@@ -44,7 +44,6 @@ import { findManagers, hasLostManagers } from './manager-discovery.ts';
 import { type LocalNode, resumeManager, startManager } from './member/local-manager.ts';
 import { Member } from './member/member.ts';
 import {
-  attachContainer,
   knownManagers,
   type MembershipState,
   managerOf,
@@ -152,7 +151,10 @@ export class Daemon implements ApiHost {
   }
 
   connectEngine = () => this.#node.engine.connect();
-  attachContainer: ApiHost['attachContainer'] = (...asked) => attachContainer(this.#state, ...asked);
+  attachContainer: ApiHost['attachContainer'] = async (network, names) => {
+    if (!this.#member) throw new ShoalError('not-found', `network ${network} not found`);
+    return this.#member.agent.attachContainer(network, names);
+  };
 
   /** Creates a cluster with this node as its first manager, or recovers one with ForceNewCluster. */
   async init(request: SwarmInitRequest): Promise<string> {

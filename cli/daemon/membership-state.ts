@@ -1,6 +1,6 @@
 /** The daemon's membership in a cluster, and how the API shows it. */
 import type { HeldIdentity } from '../../agent/identity/identity-options.ts';
-import type { ApiHost, Membership } from '../../manager/api/api-host.ts';
+import type { Membership } from '../../manager/api/api-host.ts';
 import type { Manager } from '../../manager/manager.ts';
 import { createMetrics, type Metrics, type MetricsSource } from '../../manager/metrics.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
@@ -23,15 +23,6 @@ export type MembershipState =
       /** Another host runs as this node. */
       readonly isDuplicate?: boolean;
     };
-
-/** Attaches a container of the node's engine to a network of the cluster; see Agent.attachContainer. */
-export function attachContainer(
-  state: MembershipState,
-  ...[network, names]: Parameters<ApiHost['attachContainer']>
-): ReturnType<ApiHost['attachContainer']> {
-  if (state.kind === 'member') return state.agent.attachContainer(network, names);
-  return Promise.reject(new ShoalError('not-found', `network ${network} not found`));
-}
 
 /** The state as the API shows it; `nodeId` returns the node's id and is called for members only. */
 export function membershipOf(state: MembershipState, nodeId: () => NodeId): Membership {

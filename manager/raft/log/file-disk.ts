@@ -10,7 +10,7 @@
  */
 import { constants, writeSync } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, readFile, rm, stat } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { flushDirectory, replaceFile, temporarySuffix } from '../../../proto/runtime/durable-file.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
@@ -56,8 +56,8 @@ export async function openDisk(folder: string, clock: Clock): Promise<Disk> {
         .sort();
     },
     read: (name) => readFile(join(folder, name)),
-    create: (name) => createFile(folder, name, state),
-    reopen: (name, keepBytes) => reopenFile(folder, name, keepBytes, state),
+    create: (name) => openForAppending(join(folder, name), undefined, state),
+    reopen: (name, keepBytes) => openForAppending(join(folder, name), keepBytes, state),
     replace: (name, data) => replaceWith(name, lengthOf(data), (path) => replaceFile(path, data)),
     replaceSealed: (name, file) =>
       replaceWith(name, lengthOf(file.plain), (path) => writeSealedInWorker(path, file)),
@@ -101,38 +101,23 @@ function lengthOf(data: Uint8Array | readonly Uint8Array[]): number {
   return data instanceof Uint8Array ? data.length : data.reduce((sum, { length }) => sum + length, 0);
 }
 
-async function createFile(folder: string, name: string, state: DiskState): Promise<AppendFile> {
-  const path = join(folder, name);
-  const flags = constants.O_CREAT | constants.O_TRUNC | constants.O_WRONLY | constants.O_DSYNC;
-  return withDiskFullError(path, async () => {
-    const handle = await open(path, flags, ownerOnly);
-    try {
-      await flushDirectory(folder);
-    } catch (error) {
-      await handle.close();
-      throw error;
-    }
-    return new PaddedFile(handle, path, 0, state);
-  });
-}
-
-async function reopenFile(
-  folder: string,
-  name: string,
-  keepBytes: number,
+/** Keeps the first `keepBytes` of an existing file; without them it creates an empty one. */
+function openForAppending(
+  path: string,
+  keepBytes: number | undefined,
   state: DiskState,
 ): Promise<AppendFile> {
-  const path = join(folder, name);
+  const creation = keepBytes === undefined ? constants.O_CREAT | constants.O_TRUNC : 0;
   return withDiskFullError(path, async () => {
-    const handle = await open(path, constants.O_WRONLY | constants.O_DSYNC);
+    const handle = await open(path, creation | constants.O_WRONLY | constants.O_DSYNC, ownerOnly);
     try {
-      await handle.truncate(keepBytes);
-      await handle.sync();
+      if (keepBytes === undefined) await flushDirectory(dirname(path));
+      else await handle.truncate(keepBytes).then(() => handle.sync());
     } catch (error) {
       await handle.close();
       throw error;
     }
-    return new PaddedFile(handle, path, keepBytes, state);
+    return new PaddedFile(handle, path, keepBytes ?? 0, state);
   });
 }
 

@@ -10,7 +10,6 @@ import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { isMainThread, parentPort, workerData } from 'node:worker_threads';
 import { crc32 } from 'node:zlib';
-import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import { allocateShared, isShared } from '../../event-loop/shared-memory.ts';
 import { runInSlices, stepsUntil } from '../../event-loop/time-slicing.ts';
@@ -49,10 +48,6 @@ interface Job {
   readonly progress: Int32Array;
 }
 
-interface Outcome {
-  readonly failure?: string;
-}
-
 /** Returns undefined when the file is so small that reading it in this thread is as quick. */
 export async function readSealedInWorker(
   path: string,
@@ -66,14 +61,10 @@ export async function readSealedInWorker(
   const progress = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   const job: Job = { name: jobName, path, opening, plain: bytes, progress };
   let failed: Error | undefined;
-  const whole = runInWorker<Outcome>(import.meta.url, job, heapMegabytes)
-    .then(({ failure }) => {
-      if (failure !== undefined) throw new Error(failure);
-    })
-    .catch((error: unknown) => {
-      failed = error as Error;
-      throw error;
-    });
+  const whole = runInWorker<void>(import.meta.url, job, heapMegabytes).catch((error: unknown) => {
+    failed = error as Error;
+    throw error;
+  });
   const arrivedBytes = (): number => {
     if (failed !== undefined) throw failed;
     return Math.min(bytes.length, Atomics.load(progress, 0) * blockBytes);
@@ -125,14 +116,9 @@ function readAt(handle: number, into: Buffer, position: number): Buffer {
   return into;
 }
 
-function run(job: Job): Outcome {
-  try {
-    openFile(job);
-    return {};
-  } catch (error) {
-    return { failure: messageOf(error) };
-  }
+// An error ends the thread, and runInWorker rejects with it.
+const input = workerData as Job | null;
+if (!isMainThread && input?.name === jobName) {
+  openFile(input);
+  parentPort?.postMessage(undefined);
 }
-
-const input = workerData as Partial<Job> | null;
-if (!isMainThread && input?.name === jobName) parentPort?.postMessage(run(input as Job));

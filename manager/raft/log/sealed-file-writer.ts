@@ -34,16 +34,10 @@ interface Job {
   readonly file: SealedFile;
 }
 
-/** The thread's result: nothing, or the file system's error. */
-interface Outcome {
-  readonly failure?: { readonly message: string; readonly code: string | undefined };
-}
-
 /** Replaces the file `path` with `file`. Rejects with the file system's errors. */
 export async function writeSealedInWorker(path: string, file: SealedFile): Promise<void> {
   const job: Job = { name: jobName, path, file };
-  const { failure } = await runInWorker<Outcome>(import.meta.url, job, heapMegabytes);
-  if (failure !== undefined) throw Object.assign(new Error(failure.message), { code: failure.code });
+  await runInWorker(import.meta.url, job, heapMegabytes);
 }
 
 function writeAll(handle: number, { magic, plain, parameters }: SealedFile): void {
@@ -79,19 +73,11 @@ function writeAt(handle: number, bytes: Uint8Array, position: number): void {
   }
 }
 
-/** The part of writeSealedInWorker that runs in the worker thread. */
-async function run({ path, file }: Job): Promise<Outcome> {
-  try {
-    await replaceFile(path, ({ fd }) => writeAll(fd, file));
-    return {};
-  } catch (error) {
-    const { message, code } = error as NodeJS.ErrnoException;
-    return { failure: { message, code } };
-  }
-}
-
-const input = workerData as Partial<Job> | null;
+// An error ends the thread, and runInWorker rejects with it.
+const input = workerData as Job | null;
 if (!isMainThread && input?.name === jobName) {
   lowerThreadPriority();
-  void run(input as Job).then((outcome) => parentPort?.postMessage(outcome));
+  void replaceFile(input.path, ({ fd }) => writeAll(fd, input.file)).then(() =>
+    parentPort?.postMessage('written'),
+  );
 }
