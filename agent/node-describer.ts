@@ -165,10 +165,7 @@ export class NodeDescriber {
       this.#unavailableBecause = undefined;
     } catch (error) {
       this.#unavailableBecause ??= this.#engine === undefined ? messageOf(error) : undefined;
-      this.#options.log.warn(
-        { reason: messageOf(error) },
-        'could not read the container engine’s system information',
-      );
+      this.#options.log.warn({ reason: messageOf(error) }, 'cannot get the container engine’s details');
     }
   }
 

@@ -164,7 +164,7 @@ function summary({ head, facts }: Backup, found: ConsistencyReport): string {
     `Time:      ${head.createdAt} (index ${facts.index}, term ${facts.term})`,
     `Managers:  ${found.managers.length} (${listed(found.managers)})`,
     `Workers:   ${found.workers.length} (${listed(found.workers)})`,
-    `Services:  ${counts.service} (${listed(found.services)}), ${found.wantedTasks} tasks wanted`,
+    `Services:  ${counts.service} (${listed(found.services)}), ${found.wantedTasks} desired tasks`,
     `Objects:   ${counts.stack} stacks, ${counts.network} networks, ${counts.secret} secrets, ${counts.config} configs`,
     `Users:     ${found.users.length} (${listed(found.users)})`,
     `Autolock:  ${found.isLocking ? 'on' : 'off'}`,

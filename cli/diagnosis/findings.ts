@@ -90,7 +90,7 @@ function managerFindings(nodes: readonly ListedNode[]): Finding[] {
     return [{ where: 'cluster', what, remedy }];
   }
   if (managers.length % 2 === 1) return [];
-  const what = `there are ${managers.length} managers: they tolerate the loss of ${enough}, no more than ${managers.length - 1} would`;
+  const what = `there are ${managers.length} managers: they tolerate the loss of ${enough}, the same as ${managers.length - 1} would`;
   const lost = managers.find((node) => node.ManagerStatus?.Reachability === 'unreachable');
   const candidate = lost ? undefined : spare[0];
   const other = lost ?? managers.find((node) => !node.ManagerStatus?.Leader) ?? managers[0]!;

@@ -71,7 +71,7 @@ describe('shoal doctor', () => {
     );
     assert.match(
       told(managers(4))[0]!,
-      /tolerate the loss of 1, no more than 3 would → shoal node demote m1$/,
+      /tolerate the loss of 1, the same as 3 would → shoal node demote m1$/,
     );
   });
 

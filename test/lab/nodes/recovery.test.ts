@@ -226,7 +226,7 @@ describe('lab: managers that are lost for good', () => {
       const { stdout } = await fresh[0]!.shoalWithInput(key, 'backup', 'verify', file);
       assert.match(stdout, /Managers: +3 \(h\d, h\d, h\d\)/);
       assert.match(stdout, /Workers: +2 \(h[45], h[45]\)/);
-      assert.match(stdout, /Services: +1 \(web\), 4 tasks wanted/);
+      assert.match(stdout, /Services: +1 \(web\), 4 desired tasks/);
       assert.match(stdout, /It can be restored/);
       assert.match((await fresh[0]!.shoal('backup', 'inspect', file)).stdout, /^Cluster: +\w{25}$/m);
       await assert.rejects(
