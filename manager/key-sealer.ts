@@ -106,9 +106,8 @@ export class KeySealer {
     const keys = unlockKey !== undefined && wasOpen ? withNewDataKey(dataKeys, random) : dataKeys;
     const next = { ...keys, format: Math.max(keys.format ?? 1, featureVersionOf(this.#store)) };
     const sealDataKeys = () => sealKeyFile(disk, random, next, unlockKey);
-    await (sealIdentity && unlockKey !== this.#unlockKey
-      ? sealIdentity(unlockKey, sealDataKeys)
-      : sealDataKeys());
+    if (unlockKey === this.#unlockKey) await sealDataKeys();
+    else await (sealIdentity ? sealIdentity(unlockKey, sealDataKeys) : sealDataKeys());
     this.#unlockKey = unlockKey;
     switchDataKey(dataKeys, next);
   }

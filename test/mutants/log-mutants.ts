@@ -159,8 +159,8 @@ export const log: readonly Mutant[] = [
   raft(
     'a sealed key ring is also stored in plain text',
     'log/key-file',
-    'format: 1,\n            sealed:',
-    'format: 1,\n            plain: ring,\n            sealed:',
+    'format,\n            sealed:',
+    'format,\n            plain: ring,\n            sealed:',
   ),
   raft(
     'a new data key replaces the old one',
@@ -237,8 +237,8 @@ export const answers: readonly Mutant[] = [
   store(
     'a snapshot in pieces contains later objects',
     'snapshot-format',
-    'kinds.map((kind) => ({ kind, runs: listed(kind) }))',
-    'kinds.map((kind) => ({ kind, get runs() { return listed(kind); } }))',
+    '.map((kind) => ({ kind, runs: listed(kind) }))',
+    '.map((kind) => ({ kind, get runs() { return listed(kind); } }))',
   ),
   store(
     'a snapshot in pieces contains changes made while it is read',

@@ -14,7 +14,7 @@ export const recoveries: readonly Mutant[] = [
     'a changed unlock key is ignored',
     'key-sealer',
     'await (sealIdentity ? sealIdentity(unlockKey, sealDataKeys) : sealDataKeys());',
-    '',
+    ';',
   ),
   manager(
     'the node’s key is sealed and the log’s is not',
