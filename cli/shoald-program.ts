@@ -22,7 +22,7 @@ import { messageOf, ShoalError } from '../proto/runtime/errors.ts';
 import { readRebuildableJsonFile } from '../proto/runtime/json-file.ts';
 import { delay, type Log } from '../proto/runtime/runtime.ts';
 import { openAuditOutput } from './daemon/audit/audit-output.ts';
-import { localClientName } from './daemon/audit/local-client.ts';
+import { localClientNames } from './daemon/audit/local-client.ts';
 import { relayProgram } from './daemon/background-programs.ts';
 import { Daemon } from './daemon/daemon.ts';
 import { type Flags, genericResourcesOf, hostsOf, readFlags, tlsOf } from './daemon/daemon-flags.ts';
@@ -85,7 +85,7 @@ function apiOptionsOf(flags: Flags, log: Log): ApiOptions {
   return {
     audit: {
       node: flags.name ?? hostname(),
-      output: flags.auditLog ? openAuditOutput(flags.auditLog, log) : undefined,
+      output: flags.auditLog ? openAuditOutput(flags.auditLog, realClock, log) : undefined,
     },
     tcp: {
       address: hostsOf(flags)
@@ -147,6 +147,7 @@ async function run(flags: Flags): Promise<void> {
     onFatal: fatal,
   });
   await daemon.start();
+  const localClientName = localClientNames(realClock);
   const identify = async (connection: Socket, path: string) =>
     path === relaySockets(runDir).shoald ? 'task with the Docker socket' : localClientName(connection);
   const api = await serveApi(createApi(daemon, apiOptions), hosts, flags, {

@@ -4,62 +4,63 @@ import { appendFileSync } from 'node:fs';
 import type { Writable } from 'node:stream';
 import type { AuditRecord } from '../../../proto/objects/access.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
-import type { Log } from '../../../proto/runtime/runtime.ts';
+import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
 import { UsageError } from '../../usage-error.ts';
+import { maxMessageBytes, maxQueuedBytes, remoteSyslog, type SyslogServer } from './remote-syslog.ts';
 
-type AuditTarget = { readonly path: string } | { readonly loggerFlags: readonly string[] };
-
-const mostBufferedBytes = 4 * 2 ** 20;
+type AuditTarget = { readonly path: string } | 'syslog' | SyslogServer;
 
 /** Reads the flag's value. Throws UsageError. */
 export function auditTargetOf(text: string): AuditTarget {
   if (text.startsWith('/')) return { path: text };
-  if (text === 'syslog') return { loggerFlags: ['--socket-errors=on'] };
+  if (text === 'syslog') return text;
   const [, protocol, host, port] = /^syslog\+(udp|tcp):\/\/(\w[\w.-]*):(\d{1,5})$/.exec(text) ?? [];
-  if (host && port) return { loggerFlags: [`--${protocol}`, '--server', host, '--port', port] };
+  if (protocol && host) return { protocol, host, port: Number(port) };
   throw new UsageError(
     `--audit-log "${text}": write /PATH, syslog, syslog+udp://HOST:PORT or syslog+tcp://HOST:PORT`,
   );
 }
 
 /** Throws UsageError when the target can't be used. Later errors are logged: they must not keep anyone from a repair. */
-export function openAuditOutput(text: string, log: Log): (record: AuditRecord) => void {
+export function openAuditOutput(text: string, clock: Clock, log: Log): (record: AuditRecord) => void {
   const target = auditTargetOf(text);
-  const report = (error: unknown, record?: AuditRecord) =>
+  const report = (error: unknown, line?: string) =>
     log.error(
-      { error: messageOf(error), record },
+      { error: messageOf(error), record: line && JSON.parse(line) },
       `can't write to --audit-log ${text}; records are missing there`,
     );
   let write: (line: string) => void;
   try {
-    write = 'path' in target ? fileWriter(target.path) : syslogWriter(target.loggerFlags, report);
+    if (target === 'syslog') write = localSyslog(report);
+    else write = 'path' in target ? fileWriter(target.path) : remoteSyslog(target, clock, report);
   } catch (error) {
     throw new UsageError(`--audit-log ${text} can't be used: ${messageOf(error)}`);
   }
   return (record) => {
+    const line = JSON.stringify(record);
     try {
-      write(`${JSON.stringify(record)}\n`);
+      write(line);
     } catch (error) {
-      report(error, record);
+      report(error, line);
     }
   };
 }
 
 /** The file is opened for each record, so that it can be rotated by renaming it. */
 function fileWriter(path: string): (line: string) => void {
-  const write = (line: string) => appendFileSync(path, line, { mode: 0o600 });
-  write('');
-  return write;
+  const append = (text: string) => appendFileSync(path, text, { mode: 0o600 });
+  append('');
+  return (line) => append(`${line}\n`);
 }
 
 /** Through util-linux's `logger`, because Node has no datagram unix sockets. It is started again after it has ended. */
-function syslogWriter(flags: readonly string[], report: (error: unknown) => void): (line: string) => void {
+function localSyslog(report: (error: unknown) => void): (line: string) => void {
   if (spawnSync('logger', ['--version']).error)
     throw new Error('the program logger is missing; install bsdutils or util-linux');
   let input: Writable | undefined;
   const start = (): Writable => {
-    const args = ['--tag', 'shoal-audit', '--priority', 'authpriv.info', '--size', '60000', ...flags];
-    const child = spawn('logger', args, { stdio: ['pipe', 'ignore', 'pipe'] });
+    const args = `--tag shoal-audit --priority authpriv.info --size ${maxMessageBytes} --socket-errors=on`;
+    const child = spawn('logger', args.split(' '), { stdio: ['pipe', 'ignore', 'pipe'] });
     child.on('error', report).on('close', () => {
       input = undefined;
     });
@@ -68,7 +69,7 @@ function syslogWriter(flags: readonly string[], report: (error: unknown) => void
   };
   return (line) => {
     input ??= start();
-    if (input.writableLength > mostBufferedBytes) throw new Error('syslog takes no more records');
-    input.write(line);
+    if (input.writableLength > maxQueuedBytes) throw new Error('syslog takes no more records');
+    input.write(`${line}\n`);
   };
 }

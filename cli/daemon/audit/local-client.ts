@@ -1,27 +1,66 @@
-/** Finds the uid of the client of a unix socket, for the audit log. */
-import { spawn } from 'node:child_process';
+/**
+ * Finds the uid of the client of a unix socket, for the audit log. Node can't read SO_PEERCRED, so one perl process,
+ * which every Debian and Ubuntu can run, gets the sockets over Node's IPC channel. It starts with the first question
+ * and exits with this process.
+ */
+import { type ChildProcess, spawn } from 'node:child_process';
 import type { Socket } from 'node:net';
-import { text } from 'node:stream/consumers';
+import type { Clock } from '../../../proto/runtime/runtime.ts';
 
-/** Node can't read SO_PEERCRED. Every Debian and Ubuntu has perl. */
-const script = 'open(S, "<&=3") and $_ = getsockopt(S, SOL_SOCKET, SO_PEERCRED) and print((unpack "iII")[1])';
+/** Perl has no function for recvmsg(2). These are its numbers where it isn't Linux's usual 212. */
+const recvmsgNumbers: Record<string, number> = { x64: 47, arm: 297, ia32: 372, ppc64: 342, s390x: 372 };
+const script = String.raw`
+  open CHANNEL, ">&=0";
+  for (;;) {
+    my ($text, $control) = ("\0" x 256, "\0" x 32);
+    my $vector = pack "P L!", $text, length $text;
+    my $header = pack "P L! P L! P L! L!", undef, 0, $vector, 1, $control, length $control, 0;
+    syscall(${recvmsgNumbers[process.arch] ?? 212}, 0, $header, 0) > 0 or exit;
+    my ($question) = $text =~ /"msg":(\d+)/ or exit;
+    my $fd = (unpack "L! i i i", $control)[3] or exit;
+    open my $client, "<&=", $fd or exit;
+    my $uid = (unpack "iII", getsockopt $client, SOL_SOCKET, SO_PEERCRED)[1];
+    syswrite CHANNEL, "[$question,$uid]\n";
+  }`;
 const timeoutMs = 5_000;
 
-/** `uid 1000`, or `uid unknown` on a host without perl. */
-export async function localClientName(connection: Socket): Promise<string> {
-  return `uid ${(await uidOf(connection).catch(() => '')) || 'unknown'}`;
-}
-
-async function uidOf(connection: Socket): Promise<string> {
-  // By its number: Node stops reading a stream that is passed to a child.
-  const fd = (connection as unknown as { _handle: { fd: number } | null })._handle?.fd ?? -1;
-  if (fd < 0) return '';
-  const child = spawn('perl', ['-MSocket', '-e', script], {
-    stdio: ['ignore', 'pipe', 'ignore', fd],
-    timeout: timeoutMs,
-  });
-  return new Promise((resolve, reject) => {
-    child.once('error', reject);
-    text(child.stdout!).then(resolve, reject);
-  });
+/** Returns a function that names a client `uid 1000`, or `uid unknown` on a host without perl. */
+export function localClientNames(clock: Clock): (connection: Socket) => Promise<string> {
+  const waiting = new Map<number, (uid?: number) => void>();
+  let lastQuestion = 0;
+  let perl: ChildProcess | undefined;
+  const start = (): ChildProcess => {
+    // Detached, so that Ctrl-C in a terminal doesn't end it before the daemon.
+    const child = spawn('perl', ['-MSocket', '-e', script], {
+      stdio: ['ipc', 'ignore', 'ignore'],
+      detached: true,
+    });
+    child.on('message', ([question, uid]: [number, number]) => waiting.get(question)?.(uid));
+    // Without perl the channel stays closed, and no further attempt is made.
+    child.on('error', () => {});
+    child.on('exit', () => {
+      perl = undefined;
+    });
+    child.unref();
+    child.channel?.unref();
+    return child;
+  };
+  return (connection) =>
+    new Promise((resolve) => {
+      const question = ++lastQuestion;
+      const answer = (uid?: number): void => {
+        timer.cancel();
+        waiting.delete(question);
+        resolve(`uid ${uid ?? 'unknown'}`);
+      };
+      const timer = clock.after(timeoutMs, answer);
+      waiting.set(question, answer);
+      // The handle is sent in place of the socket, which Node would hand over to the child.
+      const handle = (connection as unknown as { _handle: Socket | null })._handle;
+      perl ??= start();
+      if (!handle || perl.pid === undefined) return answer();
+      perl.send(question, handle, (error) => error && answer());
+      // Node would hold further handles back until the child confirms this one. By then their clients may have left.
+      Object.assign(perl, { _handleQueue: null });
+    });
 }

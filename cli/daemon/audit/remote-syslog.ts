@@ -1,0 +1,86 @@
+/**
+ * Sends lines to a syslog server (RFC 5424). Syslog has no acknowledgements, and a write to a connection that the server
+ * has closed or forgotten succeeds. So each batch of lines has a socket of its own, whose end tells whether it arrived.
+ */
+import { createSocket } from 'node:dgram';
+import { lookup } from 'node:dns/promises';
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import { hostname } from 'node:os';
+import type { Clock } from '../../../proto/runtime/runtime.ts';
+
+export interface SyslogServer {
+  readonly protocol: string;
+  readonly host: string;
+  readonly port: number;
+}
+
+/** Longer lines are split, because a datagram can't carry them. */
+export const maxMessageBytes = 60_000;
+export const maxQueuedBytes = 4 * 2 ** 20;
+/** Facility authpriv, severity info. */
+const priority = 86;
+const timeoutMs = 10_000;
+/** How long a host has to report that nothing listens on the UDP port. */
+const refusalMs = 100;
+
+/** `report` gets each line that may not have arrived, also those that still wait when the process exits. */
+export function remoteSyslog(
+  server: SyslogServer,
+  clock: Clock,
+  report: (error: unknown, line: string) => void,
+): (line: string) => void {
+  const queue: { line: string; timeMs: number }[] = [];
+  let queuedBytes = 0;
+  const sendQueue = async (): Promise<void> => {
+    while (queue.length > 0) {
+      const batch = [...queue];
+      const messages = batch.flatMap(({ line, timeMs }) => messagesOf(line, timeMs));
+      await (server.protocol === 'tcp' ? sendTcp : sendUdp)(server, messages, clock).catch((error) => {
+        for (const { line } of batch) report(error, line);
+      });
+      for (const { line } of queue.splice(0, batch.length)) queuedBytes -= line.length;
+    }
+  };
+  // Before the listener that flushes the daemon's log.
+  process.prependListener('exit', () => {
+    for (const { line } of queue) report('the daemon exited before the server had the record', line);
+  });
+  return (line) => {
+    if (queuedBytes > maxQueuedBytes) throw new Error('too many records are waiting for the server');
+    queuedBytes += line.length;
+    if (queue.push({ line, timeMs: clock.now() }) === 1) void sendQueue();
+  };
+}
+
+function messagesOf(line: string, timeMs: number): Buffer[] {
+  const head = Buffer.from(
+    `<${priority}>1 ${new Date(timeMs).toISOString()} ${hostname()} shoal-audit - - - `,
+  );
+  const text = Buffer.from(line);
+  return Array.from({ length: Math.ceil(text.length / maxMessageBytes) }, (_, at) =>
+    Buffer.concat([head, text.subarray(at * maxMessageBytes, (at + 1) * maxMessageBytes)]),
+  );
+}
+
+/** A server that has read everything closes the connection after us. One that leaves bytes unread resets it. */
+async function sendTcp({ host, port }: SyslogServer, messages: Buffer[], clock: Clock): Promise<void> {
+  const socket = connect(port, host).resume();
+  const timer = clock.after(timeoutMs, () =>
+    socket.destroy(new Error(`no response within ${timeoutMs / 1000} s`)),
+  );
+  socket.end(Buffer.concat(messages.flatMap((message) => [message, Buffer.from('\n')])));
+  await once(socket, 'close').finally(() => timer.cancel());
+}
+
+async function sendUdp({ host, port }: SyslogServer, messages: Buffer[], clock: Clock): Promise<void> {
+  const { address, family } = await lookup(host);
+  const socket = createSocket(family === 6 ? 'udp6' : 'udp4');
+  await new Promise<void>((resolve, reject) => {
+    socket.on('error', reject).once('connect', () => {
+      for (const message of messages) socket.send(message, (error) => error && reject(error));
+      clock.after(refusalMs, resolve);
+    });
+    socket.connect(port, address);
+  }).finally(() => socket.close());
+}
