@@ -254,7 +254,7 @@ export class NodeTable {
       entry.activeTasks += sign;
       add(entry.activeByService, claim.serviceId, sign);
       if (attachments) {
-        for (const { NetworkID } of attachments) add(inner(this.#networks, NetworkID), entry.id, sign);
+        for (const { NetworkID } of attachments) addInner(this.#networks, NetworkID, entry.id, sign);
       }
     }
     if (generic) {
@@ -263,7 +263,7 @@ export class NodeTable {
         if (discrete) add(entry.discrete, discrete.Kind, sign * discrete.Value);
       }
     }
-    for (const port of demand.ports) add(inner(this.#ports, entry.engine), port, sign);
+    for (const port of demand.ports) addInner(this.#ports, entry.engine, port, sign);
   }
 }
 
@@ -348,11 +348,9 @@ function add<K>(counters: Map<K, number>, key: K, amount: number): void {
   else counters.set(key, next);
 }
 
-function inner<K, L>(maps: Map<K, Map<L, number>>, key: K): Map<L, number> {
-  let found = maps.get(key);
-  if (!found) {
-    found = new Map();
-    maps.set(key, found);
-  }
-  return found;
+function addInner<K, L>(maps: Map<K, Map<L, number>>, key: K, innerKey: L, amount: number): void {
+  const counters = maps.get(key) ?? new Map<L, number>();
+  add(counters, innerKey, amount);
+  if (counters.size === 0) maps.delete(key);
+  else maps.set(key, counters);
 }

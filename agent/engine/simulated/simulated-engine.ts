@@ -334,6 +334,7 @@ export class SimulatedEngine implements Engine {
     // Cancels the events that were planned for it.
     container.run += 1;
     this.#containers.delete(container.state.id);
+    this.execs.forget(container.state.id);
     this.#emit({ kind: 'container', containerId: container.state.id, action: 'destroy' });
     this.#logs.notify();
   }

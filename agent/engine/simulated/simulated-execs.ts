@@ -10,8 +10,8 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { EngineExecs } from '../engine.ts';
 
 interface Exec {
+  readonly containerId: string;
   readonly request: ExecCommand;
-  stream: Command | undefined;
   isRunning: boolean;
   exitCode: number;
 }
@@ -21,33 +21,34 @@ export class SimulatedExecs implements EngineExecs {
   readonly sizes: { readonly height: number; readonly width: number }[] = [];
   readonly #isRunning: (containerId: string) => Promise<boolean>;
   readonly #execs = new Map<string, Exec>();
+  /** The number of commands created. */
+  count = 0;
 
   /** `isRunning` throws for a container that does not exist. */
   constructor(isRunning: (containerId: string) => Promise<boolean>) {
     this.#isRunning = isRunning;
   }
 
-  /** The number of commands created. */
-  get count(): number {
-    return this.#execs.size;
+  /** An engine forgets the commands of a container that it removes. */
+  forget(containerId: string): void {
+    for (const [id, exec] of this.#execs) if (exec.containerId === containerId) this.#execs.delete(id);
   }
 
   async create(containerId: string, request: ExecCommand): Promise<string> {
     if (!(await this.#isRunning(containerId)))
       throw new ShoalError('already-exists', `Container ${containerId} is not running`);
-    const id = `exec-${this.#execs.size + 1}`;
-    this.#execs.set(id, { request, stream: undefined, isRunning: false, exitCode: 0 });
+    const id = `exec-${++this.count}`;
+    this.#execs.set(id, { containerId, request, isRunning: false, exitCode: 0 });
     return id;
   }
 
   async start(execId: string): Promise<Duplex> {
     const exec = this.#exec(execId);
     exec.isRunning = true;
-    exec.stream = new Command(exec.request, (exitCode) => {
+    return new Command(exec.request, (exitCode) => {
       exec.isRunning = false;
       exec.exitCode = exitCode;
     });
-    return exec.stream;
   }
 
   async startDetached(execId: string): Promise<void> {

@@ -33,7 +33,7 @@ export class StableLog extends MemoryStorage {
   }
 
   override append(entries: readonly Entry[]): void {
-    super.append(this.#arena.copyLarge(entries));
+    super.append(this.#arena.copy(entries));
   }
 
   /** The size of the last snapshot. */

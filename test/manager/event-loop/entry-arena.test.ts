@@ -8,11 +8,11 @@ function entry(index: number, bytes: number): Entry {
 }
 
 describe('manager/event-loop/entry-arena', () => {
-  it('copies large entries to memory that V8 does not count, and leaves small ones', () => {
+  it('copies large entries to memory that V8 does not count, and small ones to ordinary memory', () => {
     const room = new EntryArena();
     const sizes = [100, 10_000, 3_000_000, 3_000_000, 0, 9_000_000, 20_000];
     const entries = sizes.map((bytes, index) => entry(index + 1, bytes));
-    const moved = entries.flatMap((one) => room.copyLarge([one]));
+    const moved = entries.flatMap((one) => room.copy([one]));
     assert.deepEqual(
       moved.map(({ data }) => isShared(data)),
       [false, true, true, true, false, true, true],
@@ -22,5 +22,14 @@ describe('manager/event-loop/entry-arena', () => {
       assert.deepEqual({ ...one, data: undefined }, { ...rest, data: undefined });
       assert.ok(Buffer.from(data).equals(one.data), `entry ${index + 1}`);
     }
+  });
+
+  it('does not keep the large buffers that small entries arrived in', () => {
+    const arena = new EntryArena();
+    const arrived = Array.from({ length: 100 }, (_, index) => entry(index, 65_536));
+    const kept = arrived.flatMap((one) => arena.copy([{ ...one, data: one.data.subarray(0, 1_000) }]));
+    const blocks = new Set(kept.map(({ data }) => data.buffer));
+    assert.ok([...blocks].reduce((bytes, block) => bytes + block.byteLength, 0) < 200_000);
+    for (const { index, data } of kept) assert.deepEqual(data, Buffer.alloc(1_000, index));
   });
 });
