@@ -2,7 +2,9 @@
  * A manager's metrics in prom-client's registry. Where Docker Swarm has the same metric its name is used, so that
  * existing dashboards work. Gauges are read from the store on demand.
  */
+
 import { Counter, Gauge, Histogram, Registry } from 'prom-client';
+import type { DataPlaneMetrics } from '../proto/networks/data-plane.ts';
 import { taskStates } from '../proto/objects/task-state.ts';
 import type { Clock } from '../proto/runtime/runtime.ts';
 import { kinds } from './model/tables.ts';
@@ -19,16 +21,6 @@ export interface MetricsSource {
   node(): { readonly nodeId: string; readonly clusterId: string } | undefined;
 }
 
-/** The state of a node's data plane. */
-interface NetworkFigures {
-  readonly networks: number;
-  readonly services: number;
-  readonly endpoints: number;
-  readonly problems: number;
-  readonly revision: number;
-  readonly lagMs: number;
-}
-
 /** Counters of its kernel. */
 interface KernelFigures {
   readonly connections: Readonly<Record<(typeof destinations)[number], number>>;
@@ -39,7 +31,7 @@ interface KernelFigures {
 
 /** The metrics of this node's data plane. */
 export interface NetworkSource {
-  figures(): NetworkFigures;
+  figures(): DataPlaneMetrics;
   /** Reads the kernel's counters. */
   kernelFigures(): Promise<KernelFigures>;
 }
@@ -106,7 +98,7 @@ export function createMetrics(source: MetricsSource, clock: Clock): Metrics {
 }
 
 function addNetworkGauges(registry: Registry, source: MetricsSource): void {
-  const gauge = (name: string, help: string, read: (figures: NetworkFigures) => number): void => {
+  const gauge = (name: string, help: string, read: (figures: DataPlaneMetrics) => number): void => {
     new Gauge({
       name,
       help,

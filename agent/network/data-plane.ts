@@ -11,6 +11,7 @@ import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAn
 import type { EndpointsQuestion } from '../../proto/generated/shoal/v1/EndpointsQuestion.ts';
 import type { EndpointsReport } from '../../proto/generated/shoal/v1/EndpointsReport.ts';
 import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
+import type { DataPlaneMetrics } from '../../proto/networks/data-plane.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, type Timer } from '../../proto/runtime/runtime.ts';
 import type { AttachmentRequests } from './bridge/container-attachments.ts';
@@ -47,18 +48,6 @@ const portReportsMs = 3_000;
 
 /** Sends a report to the managers. */
 export type SendReport = (report: EndpointsReport) => void;
-
-export interface DataPlaneMetrics {
-  readonly networks: number;
-  readonly services: number;
-  /** Tasks that this node's rules and DNS names lead to. */
-  readonly endpoints: number;
-  readonly problems: number;
-  /** Of the last update that is programmed; 0: none. */
-  readonly revision: number;
-  /** The age of the oldest update that is not programmed yet. */
-  readonly lagMs: number;
-}
 
 export interface DataPlaneOptions {
   readonly kernel: Kernel;

@@ -6,9 +6,10 @@
 import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../proto/generated/shoal/v1/EndpointsQuestion.ts';
 import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
+import type { DataPlaneMetrics } from '../../proto/networks/data-plane.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
-import type { DataPlaneMetrics, SendReport } from './data-plane.ts';
+import type { SendReport } from './data-plane.ts';
 import { type DesiredDataPlane, emptyDataPlane, withUpdate } from './desired-state.ts';
 import type { KernelCounters } from './nftables/kernel-counters.ts';
 import { ProgrammingLatency } from './programming-latency.ts';

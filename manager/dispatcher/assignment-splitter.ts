@@ -2,8 +2,10 @@
  * Splits assignment messages that are larger than gRPC receivers accept (4 MB by default, as in stock engines) into
  * several, each of which applies to the one before. Pure.
  */
+
 import type { AssignmentChange__Output as WireChange } from '../../proto/generated/docker/swarmkit/v1/AssignmentChange.ts';
 import type { AssignmentsMessage__Output as WireAssignments } from '../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
+import { groupBySize } from '../../proto/runtime/grouping.ts';
 
 /** Less than 4 MB, because message sizes are only estimated. */
 const assignmentLimitBytes = 3 * 1024 * 1024;
@@ -24,7 +26,7 @@ export function splitAssignments(
   const isComplete = message.type === 'COMPLETE';
   const started = isComplete ? changes.filter(isStartedTask) : [];
   const rest = isComplete ? changes.filter((change) => !isStartedTask(change)) : changes;
-  const all = splitChanges(rest, sizes, limitBytes, started);
+  const all = groupBySize(rest, (change) => sizes.get(change) ?? 0, limitBytes, started);
   return all.map((part, at): WireAssignments => {
     const isLast = at === all.length - 1;
     const resultsIn = isLast ? message.results_in : `${message.results_in}.${at + 1}`;
@@ -36,27 +38,6 @@ export function splitAssignments(
       changes: part,
     };
   });
-}
-
-/** Splits `changes`, in order, into parts within the limit. The first part begins with `first`. */
-function splitChanges(
-  changes: readonly WireChange[],
-  sizes: ReadonlyMap<WireChange, number>,
-  limitBytes: number,
-  first: readonly WireChange[] = [],
-): WireChange[][] {
-  const parts: WireChange[][] = [[...first]];
-  let size = first.reduce((sum, change) => sum + (sizes.get(change) ?? 0), 0);
-  for (const change of changes) {
-    const added = sizes.get(change) ?? 0;
-    if (size + added > limitBytes && parts.at(-1)!.length > 0) {
-      parts.push([]);
-      size = 0;
-    }
-    parts.at(-1)!.push(change);
-    size += added;
-  }
-  return parts;
 }
 
 const notStarted = new Set(['NEW', 'PENDING', 'ASSIGNED', 'ACCEPTED', 'PREPARING', 'READY']);

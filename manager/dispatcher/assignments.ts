@@ -13,7 +13,7 @@ import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import type { View } from '../model/view.ts';
 import { forStockEngine } from './messages/container-spec.ts';
 import { isStockEngine } from './messages/node-messages.ts';
-import { wireConfig, wireSecret } from './messages/object-messages.ts';
+import { wireFile } from './messages/object-messages.ts';
 import { wireTask } from './messages/task-messages.ts';
 
 /** A secret or config that a task uses. */
@@ -197,10 +197,10 @@ function keyOf(dependency: Dependency): string {
 function addition(view: View, dependency: Dependency): WireChange | undefined {
   if (dependency.kind === 'secret') {
     const secret = view.get('secret', dependency.id);
-    return secret && { assignment: { secret: wireSecret(secret), item: 'secret' }, action: 'UPDATE' };
+    return secret && { assignment: { secret: wireFile(secret), item: 'secret' }, action: 'UPDATE' };
   }
   const config = view.get('config', dependency.id);
-  return config && { assignment: { config: wireConfig(config), item: 'config' }, action: 'UPDATE' };
+  return config && { assignment: { config: wireFile(config), item: 'config' }, action: 'UPDATE' };
 }
 
 function removal(dependency: Dependency): WireChange {

@@ -3,11 +3,12 @@
  * streams, requests of managers. Out: a dispatch to the agent, or the reason why that is impossible. The command
  * itself does not pass through the leader.
  */
+
 import type { ExecRequest } from '../../proto/generated/shoal/v1/ExecRequest.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { engineIdLabel } from '../../proto/objects/node-labels.ts';
 import type { Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
-import { ShoalError } from '../../proto/runtime/errors.ts';
+import { leaderOnly, ShoalError } from '../../proto/runtime/errors.ts';
 import type { View } from '../model/view.ts';
 
 /** Tells a node's agent to connect to the manager at `address` (host:port) for the exec session `execId`. */
@@ -73,13 +74,4 @@ export class ExecDispatcher {
   }
 }
 
-/** The error of calls that only the leader handles. */
-export function notLeader(leaderAddress: string | undefined): ShoalError {
-  return new ShoalError(
-    'not-leader',
-    leaderAddress === undefined
-      ? 'agents are reached through the leader, and there is none at the moment: try again'
-      : `agents are reached through the leader: ask ${leaderAddress}`,
-    { details: leaderAddress === undefined ? {} : { leader: leaderAddress } },
-  );
-}
+export const notLeader = (leader: string | undefined) => leaderOnly('agents are reached', leader);

@@ -6,6 +6,7 @@
  * when the reader has received the last ones. A node that sends nothing within a time limit is reported, and the rest
  * continues without it. The broker runs on the leader only and does not depend on a transport.
  */
+
 import type { LogMessage__Output as WireLine } from '../../proto/generated/docker/swarmkit/v1/LogMessage.ts';
 import type { PublishLogsMessage__Output as WirePublish } from '../../proto/generated/docker/swarmkit/v1/PublishLogsMessage.ts';
 import type { SubscribeLogsMessage__Output as WireLines } from '../../proto/generated/docker/swarmkit/v1/SubscribeLogsMessage.ts';
@@ -16,7 +17,7 @@ import type { Task } from '../../proto/objects/objects.ts';
 import { taskStateRank } from '../../proto/objects/task-state.ts';
 import type { Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
 import { millisecondsOf, wireTime } from '../../proto/rpc/wire-values.ts';
-import { ShoalError } from '../../proto/runtime/errors.ts';
+import { leaderOnly, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock, Random, Timer } from '../../proto/runtime/runtime.ts';
 import type { Commit } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
@@ -432,13 +433,4 @@ function incomplete(reasons: readonly string[]): ShoalError {
   );
 }
 
-/** The error of calls that only the leader handles; `shoal-leader` has its address. */
-export function notLeader(leaderAddress: string | undefined): ShoalError {
-  return new ShoalError(
-    'not-leader',
-    leaderAddress === undefined
-      ? 'logs are read through the leader, and there is none at the moment: try again'
-      : `logs are read through the leader: ask ${leaderAddress}`,
-    { details: leaderAddress === undefined ? {} : { leader: leaderAddress } },
-  );
-}
+export const notLeader = (leader: string | undefined) => leaderOnly('logs are read', leader);

@@ -65,23 +65,21 @@ function mapEntries(tree: MapTree, change: (name: string, value: Tree) => Tree):
 
 /** Converts `[A=1, B]` to `{A: 1, B: null}`. Other forms are left for the schema to reject. */
 function assignmentsToMap(tree: Tree): Tree {
-  if (tree.kind !== 'list') return tree;
-  const entries = new Map<string, Entry>();
-  for (const item of tree.items) {
-    if (item.kind !== 'scalar' || typeof item.value !== 'string') return tree;
-    const [name, value] = splitKeyValue(item.value, null);
-    entries.set(name, { at: item.at, value: { kind: 'scalar', at: item.at, value } });
-  }
-  return { kind: 'map', at: tree.at, entries };
+  return listToMap(tree, (text) => splitKeyValue(text, null));
 }
 
 /** Converts `[a, b]` to `{a: null, b: null}`. */
 function namesToMap(tree: Tree): Tree {
+  return listToMap(tree, (text) => [text, null]);
+}
+
+function listToMap(tree: Tree, entryOf: (text: string) => [string, string | null]): Tree {
   if (tree.kind !== 'list') return tree;
   const entries = new Map<string, Entry>();
   for (const item of tree.items) {
     if (item.kind !== 'scalar' || typeof item.value !== 'string') return tree;
-    entries.set(item.value, { at: item.at, value: { kind: 'scalar', at: item.at, value: null } });
+    const [name, value] = entryOf(item.value);
+    entries.set(name, { at: item.at, value: { kind: 'scalar', at: item.at, value } });
   }
   return { kind: 'map', at: tree.at, entries };
 }

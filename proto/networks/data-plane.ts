@@ -88,3 +88,16 @@ export function hasRoutingMesh(plane: DataPlane): boolean {
 export function canEncrypt(node: ClusterNode, plane: DataPlane): boolean {
   return plane.kind !== 'vxlan' || node.Description.Engine.Labels[encryptionLabel] !== undefined;
 }
+
+/** The state of a node's data plane. */
+export interface DataPlaneMetrics {
+  readonly networks: number;
+  readonly services: number;
+  /** Tasks that this node's rules and DNS names lead to. */
+  readonly endpoints: number;
+  readonly problems: number;
+  /** Of the last update that is programmed; 0: none. */
+  readonly revision: number;
+  /** The age of the oldest update that is not programmed yet. */
+  readonly lagMs: number;
+}

@@ -91,3 +91,10 @@ export function messageOf(error: unknown): string {
 export function assertNever(value: never): never {
   throw new ShoalError('internal', `unexpected variant: ${JSON.stringify(value)}`);
 }
+
+/** The error of calls that only the leader handles. `subject` begins the sentence, e.g. "logs are read". */
+export function leaderOnly(subject: string, leader: string | undefined): ShoalError {
+  const advice = leader === undefined ? ', and there is none at the moment: try again' : `: ask ${leader}`;
+  const details = leader === undefined ? {} : { leader };
+  return new ShoalError('not-leader', `${subject} through the leader${advice}`, { details });
+}

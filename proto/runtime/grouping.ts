@@ -1,4 +1,4 @@
-/** Maps of lists. Node 20 has no Map.groupBy. */
+/** Puts items into groups, by key or by size. Node 20 has no Map.groupBy. */
 
 /** Groups in order of first appearance. */
 export function groupBy<Item, Key>(items: Iterable<Item>, keyOf: (item: Item) => Key): Map<Key, Item[]> {
@@ -11,4 +11,25 @@ export function addTo<Key, Item>(groups: Map<Key, Item[]>, key: Key, item: Item)
   const group = groups.get(key);
   if (group) group.push(item);
   else groups.set(key, [item]);
+}
+
+/** Splits `items` into groups, in order, each within `limit` or of a single item. The first group begins with `first`. */
+export function groupBySize<Item>(
+  items: readonly Item[],
+  sizeOf: (item: Item) => number,
+  limit: number,
+  first: readonly Item[] = [],
+): Item[][] {
+  const groups = [[...first]];
+  let size = first.reduce((sum, item) => sum + sizeOf(item), 0);
+  for (const item of items) {
+    const added = sizeOf(item);
+    if (size + added > limit && groups.at(-1)!.length > 0) {
+      groups.push([]);
+      size = 0;
+    }
+    groups.at(-1)!.push(item);
+    size += added;
+  }
+  return groups;
 }

@@ -200,9 +200,7 @@ function withoutPort(destination: string): string {
 }
 
 function targetOf(address: string, network: DesiredNetwork, context: TraceContext): Target {
-  const endpoint = context.desired.services
-    .map(({ endpoints }) => endpointAt(endpoints, network.id, address))
-    .find((one) => one !== undefined);
+  const endpoint = endpointAt(context.desired.services, network.id, address);
   if (endpoint === undefined) return unknownTarget(address, network);
   const { taskId, name, nodeId } = endpoint;
   const toNode = stepsToNode(endpoint, network, context);

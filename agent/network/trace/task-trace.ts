@@ -151,17 +151,19 @@ function locate(
           ({ networkId, virtualAddresses }) => networkId === network.id && virtualAddresses.includes(address),
         ),
       );
-      const isTask = services.some((one) => endpointAt(one.endpoints, network.id, address) !== undefined);
+      const isTask = endpointAt(services, network.id, address) !== undefined;
       return service !== undefined || isTask ? [{ address, network, serviceName: service?.name }] : [];
     });
 }
 
 export function endpointAt(
-  endpoints: readonly Endpoint[],
+  services: DesiredDataPlane['services'],
   networkId: string,
   address: string,
 ): Endpoint | undefined {
-  return endpoints.find(({ addresses }) => addresses[networkId]?.includes(address));
+  return services
+    .flatMap(({ endpoints }) => endpoints)
+    .find(({ addresses }) => addresses[networkId]?.includes(address));
 }
 
 function pathTo(found: Found, connection: Connection, context: TraceContext): TracePath {
@@ -259,9 +261,7 @@ function targetOf(
   connection: Connection,
   context: TraceContext,
 ): Target {
-  const endpoint = context.desired.services
-    .map(({ endpoints }) => endpointAt(endpoints, network.id, address))
-    .find((one) => one !== undefined);
+  const endpoint = endpointAt(context.desired.services, network.id, address);
   if (endpoint === undefined) return unknownTarget(address, network);
   const { taskId, name, nodeId } = endpoint;
   const steps = stepsToward(address, isDirect, endpoint, network, connection, context);

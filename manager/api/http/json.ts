@@ -6,6 +6,7 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 
 /** No object of the API is nested this deeply. Checked first, since recursive code would run out of stack. */
 const maximumDepth = 64;
+const space = /[ \t\r\n]/;
 
 /** Parses `text`. Throws ShoalError 'invalid-argument' that says what is wrong and where. */
 export function parseJson(text: string): unknown {
@@ -53,21 +54,16 @@ function depthOf(text: string): number {
   return deepest;
 }
 
-interface Fault {
-  readonly offset: number;
-  readonly message: string;
-}
-
 class SyntaxFault extends Error {
-  readonly fault: Fault;
+  readonly offset: number;
 
-  constructor(fault: Fault) {
-    super(fault.message);
-    this.fault = fault;
+  constructor(message: string, offset: number) {
+    super(message);
+    this.offset = offset;
   }
 }
 
-/** Finds the first syntax error of a text without building its value. */
+/** Finds the first syntax error of a text without building its value. Patterns match single characters. */
 class Reader {
   readonly #text: string;
   #at = 0;
@@ -76,134 +72,92 @@ class Reader {
     this.#text = text;
   }
 
-  fault(): Fault | undefined {
+  fault(): SyntaxFault | undefined {
     try {
       this.#value();
-      this.#space();
       if (this.#at < this.#text.length) this.#fail('after top-level value');
       return undefined;
     } catch (error) {
-      if (error instanceof SyntaxFault) return error.fault;
+      if (error instanceof SyntaxFault) return error;
       throw error;
     }
   }
 
   #fail(context: string): never {
     const character = this.#text[this.#at];
-    const message =
-      character === undefined
-        ? 'unexpected end of JSON input'
-        : `invalid character ${quote(character)} ${context}`;
-    throw new SyntaxFault({ offset: this.#at, message });
+    if (character === undefined) throw new SyntaxFault('unexpected end of JSON input', this.#at);
+    throw new SyntaxFault(`invalid character ${quote(character)} ${context}`, this.#at);
   }
 
-  #space(): void {
-    while (/[ \t\r\n]/.test(this.#text[this.#at] ?? '')) this.#at++;
-  }
-
-  #value(): void {
-    this.#space();
+  /** Reads the next character if it matches. */
+  #accept(pattern: RegExp | string): boolean {
     const character = this.#text[this.#at] ?? '';
-    if (character === '{') this.#object();
-    else if (character === '[') this.#array();
-    else if (character === '"') this.#string();
-    else if (character === 't') this.#literal('true');
-    else if (character === 'f') this.#literal('false');
-    else if (character === 'n') this.#literal('null');
-    else if (character === '-' || /\d/.test(character)) this.#number();
-    else this.#fail('looking for beginning of value');
+    const matches = typeof pattern === 'string' ? character === pattern : pattern.test(character);
+    if (matches) this.#at++;
+    return matches;
   }
 
-  #literal(word: string): void {
-    for (const [index, expected] of [...word].entries()) {
-      if (index > 0 && this.#text[this.#at] !== expected) {
-        this.#fail(`in literal ${word} (expecting ${quote(expected)})`);
-      }
-      this.#at++;
-    }
+  #expect(pattern: RegExp | string, context: string): void {
+    if (!this.#accept(pattern)) this.#fail(context);
+  }
+
+  #skip(pattern: RegExp): void {
+    while (pattern.test(this.#text[this.#at] ?? '')) this.#at++;
+  }
+
+  /** Reads a value and the space around it. */
+  #value(): void {
+    this.#skip(space);
+    const word = ['true', 'false', 'null'].find((one) => one[0] === this.#text[this.#at]);
+    if (word)
+      for (const letter of word) this.#expect(letter, `in literal ${word} (expecting ${quote(letter)})`);
+    else if (this.#accept('{')) this.#items('}', 'after object key:value pair', () => this.#member());
+    else if (this.#accept('[')) this.#items(']', 'after array element', () => this.#value());
+    else if (this.#accept('"')) this.#restOfString();
+    else this.#number();
+    this.#skip(space);
   }
 
   #number(): void {
-    if (this.#text[this.#at] === '-') {
-      this.#at++;
-      if (!/\d/.test(this.#text[this.#at] ?? '')) this.#fail('in numeric literal');
-    }
-    if (this.#text[this.#at] === '0') this.#at++;
-    else this.#digits();
-    if (this.#text[this.#at] === '.') {
-      this.#at++;
-      if (!/\d/.test(this.#text[this.#at] ?? '')) this.#fail('after decimal point in numeric literal');
-      this.#digits();
-    }
-    if (/[eE]/.test(this.#text[this.#at] ?? '')) {
-      this.#at++;
-      if (/[+-]/.test(this.#text[this.#at] ?? '')) this.#at++;
-      if (!/\d/.test(this.#text[this.#at] ?? '')) this.#fail('in exponent of numeric literal');
-      this.#digits();
+    const context = this.#accept('-') ? 'in numeric literal' : 'looking for beginning of value';
+    if (!this.#accept('0')) this.#digits(context);
+    if (this.#accept('.')) this.#digits('after decimal point in numeric literal');
+    if (!this.#accept(/[eE]/)) return;
+    this.#accept(/[+-]/);
+    this.#digits('in exponent of numeric literal');
+  }
+
+  #digits(context: string): void {
+    this.#expect(/\d/, context);
+    this.#skip(/\d/);
+  }
+
+  #restOfString(): void {
+    while (!this.#accept('"')) {
+      if (!this.#accept('\\')) this.#expect(/[ -\uffff]/, 'in string literal');
+      else if (!this.#accept('u')) this.#expect(/["\\/bfnrt]/, 'in string escape code');
+      else
+        for (let count = 0; count < 4; count++)
+          this.#expect(/[\da-f]/i, 'in \\u hexadecimal character escape');
     }
   }
 
-  #digits(): void {
-    while (/\d/.test(this.#text[this.#at] ?? '')) this.#at++;
+  /** Reads the items of an array or object, and its closing bracket. */
+  #items(end: string, context: string, readItem: () => void): void {
+    this.#skip(space);
+    if (this.#accept(end)) return;
+    do readItem();
+    while (this.#accept(','));
+    this.#expect(end, context);
   }
 
-  #string(): void {
-    this.#at++;
-    for (;;) {
-      const character = this.#text[this.#at];
-      if (character === undefined || character < ' ') this.#fail('in string literal');
-      this.#at++;
-      if (character === '"') return;
-      if (character !== '\\') continue;
-      const escaped = this.#text[this.#at] ?? '';
-      if (!/["\\/bfnrtu]/.test(escaped)) this.#fail('in string escape code');
-      this.#at++;
-      if (escaped !== 'u') continue;
-      for (let count = 0; count < 4; count++, this.#at++) {
-        if (!/[0-9a-fA-F]/.test(this.#text[this.#at] ?? ''))
-          this.#fail('in \\u hexadecimal character escape');
-      }
-    }
-  }
-
-  #array(): void {
-    this.#at++;
-    this.#space();
-    if (this.#text[this.#at] === ']') {
-      this.#at++;
-      return;
-    }
-    for (;;) {
-      this.#value();
-      this.#space();
-      const character = this.#text[this.#at];
-      if (character !== ',' && character !== ']') this.#fail('after array element');
-      this.#at++;
-      if (character === ']') return;
-    }
-  }
-
-  #object(): void {
-    this.#at++;
-    this.#space();
-    if (this.#text[this.#at] === '}') {
-      this.#at++;
-      return;
-    }
-    for (;;) {
-      this.#space();
-      if (this.#text[this.#at] !== '"') this.#fail('looking for beginning of object key string');
-      this.#string();
-      this.#space();
-      if (this.#text[this.#at] !== ':') this.#fail('after object key');
-      this.#at++;
-      this.#value();
-      this.#space();
-      const character = this.#text[this.#at];
-      if (character !== ',' && character !== '}') this.#fail('after object key:value pair');
-      this.#at++;
-      if (character === '}') return;
-    }
+  #member(): void {
+    this.#skip(space);
+    this.#expect('"', 'looking for beginning of object key string');
+    this.#restOfString();
+    this.#skip(space);
+    this.#expect(':', 'after object key');
+    this.#value();
   }
 }
 

@@ -85,28 +85,15 @@ function wireNetwork(network: Network): WireNetwork {
   };
 }
 
-/** A secret with its data. It must be sent only to nodes with a task that uses it. */
-export function wireSecret(secret: Secret): WireSecret {
+/** A secret or config with its data. A secret must be sent only to nodes with a task that uses it. */
+export function wireFile(file: Secret | Config): WireSecret & WireConfig {
   return {
-    id: secret.ID,
-    meta: wireMeta(secret),
+    id: file.ID,
+    meta: wireMeta(file),
     spec: {
-      annotations: { name: secret.Spec.Name, labels: { ...secret.Spec.Labels } },
-      data: Buffer.from(secret.Spec.Data ?? '', 'base64'),
-      templating: wireDriver(secret.Spec.Templating),
-    },
-  };
-}
-
-/** A config with its data. */
-export function wireConfig(config: Config): WireConfig {
-  return {
-    id: config.ID,
-    meta: wireMeta(config),
-    spec: {
-      annotations: { name: config.Spec.Name, labels: { ...config.Spec.Labels } },
-      data: Buffer.from(config.Spec.Data, 'base64'),
-      templating: wireDriver(config.Spec.Templating),
+      annotations: { name: file.Spec.Name, labels: { ...file.Spec.Labels } },
+      data: Buffer.from(file.Spec.Data ?? '', 'base64'),
+      templating: wireDriver(file.Spec.Templating),
     },
   };
 }

@@ -2,6 +2,7 @@
  * Encoding of frames between two managers. A frame has messages, requests to the leader or its responses, as many
  * as there are at once: a unary gRPC call for each request would cost more than the change itself. Pure.
  */
+
 import { pack, unpack } from 'msgpackr';
 import {
   type ErrorCode,
@@ -10,6 +11,7 @@ import {
   messageOf,
   ShoalError,
 } from '../../../proto/runtime/errors.ts';
+import { groupBySize } from '../../../proto/runtime/grouping.ts';
 import type { Message } from '../core/types.ts';
 import { malformed, messagesOf } from './message-codec.ts';
 
@@ -50,18 +52,7 @@ export function groupsThatFit<T>(
   sizeOf: (item: T) => number,
 ): readonly (readonly T[])[] {
   if (items.length < 2) return items.length === 0 ? [] : [items];
-  const groups: T[][] = [];
-  let sizeBytes = Number.POSITIVE_INFINITY;
-  for (const item of items) {
-    const itemBytes = sizeOf(item);
-    if (sizeBytes + itemBytes > frameBytes) {
-      groups.push([]);
-      sizeBytes = 0;
-    }
-    groups.at(-1)!.push(item);
-    sizeBytes += itemBytes;
-  }
-  return groups;
+  return groupBySize(items, sizeOf, frameBytes);
 }
 
 /** The message's approximate size on the wire, without its snapshot. */
