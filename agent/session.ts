@@ -7,7 +7,6 @@
  * A leader that does not answer is dead or busy. Its session is kept while other managers are asked for the
  * leader: opening a session costs a busy leader more than all heartbeats of a minute.
  */
-
 import { noCertificate } from '../proto/rpc/caller-identity.ts';
 import { isDuplicateNode } from '../proto/rpc/duplicate-node.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';

@@ -2,7 +2,6 @@
  * Errors of usage, which end the program with status 2. Also docker's flags that Shoal does not support yet, which are
  * refused by name, and switches with a value (`--force=false`), which docker accepts.
  */
-
 import { type Command, Option } from 'commander';
 import { ShoalError } from '../proto/runtime/errors.ts';
 import { splitKeyValue } from '../proto/syntax/key-value.ts';

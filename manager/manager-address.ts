@@ -2,7 +2,6 @@
  * Changes a manager's address in the Raft group. In: the address that the manager advertises now. Out: a membership
  * change, from which the other managers, the agents and the join commands get that address.
  */
-
 import type { RequireCaller } from '../proto/rpc/caller-identity.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
 import type { RpcServer } from '../proto/rpc/grpc-server.ts';

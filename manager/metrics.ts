@@ -2,7 +2,6 @@
  * A manager's metrics in prom-client's registry. Where Docker Swarm has the same metric its name is used, so that
  * existing dashboards work. Gauges are read from the store on demand.
  */
-
 import { Counter, Gauge, Histogram, Registry } from 'prom-client';
 import type { DataPlaneMetrics } from '../proto/networks/data-plane.ts';
 import { taskStates } from '../proto/objects/task-state.ts';

@@ -3,7 +3,6 @@
  * disk. In: the node's identity, addresses, directory, and how to start. Out: a running manager with the interface
  * for the API. port/services.ts lists the services.
  */
-
 import type { ClusterId } from '../proto/objects/ids.ts';
 import { Admission } from '../proto/rpc/connection-admission.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';

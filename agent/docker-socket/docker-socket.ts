@@ -3,7 +3,6 @@
  * which the node's shoald answers, kept open by a relay (relay.ts). The first such task starts the relay, and the last
  * one ends it; a restarted shoald finds it again.
  */
-
 import { chmodSync, chownSync, existsSync, mkdirSync, rmSync, statSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import pLimit from 'p-limit';

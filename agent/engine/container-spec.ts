@@ -3,7 +3,6 @@
  * node, the engine's networks that it is attached to, its files of secrets and configs. Out: the request. It
  * sets what Docker's swarm mode sets, so that `docker inspect` of a task's container shows the same.
  */
-
 import type { HealthConfig__Output } from '../../proto/generated/docker/swarmkit/v1/HealthConfig.ts';
 import type { Mount__Output } from '../../proto/generated/docker/swarmkit/v1/Mount.ts';
 import type { Privileges__Output } from '../../proto/generated/docker/swarmkit/v1/Privileges.ts';

@@ -7,7 +7,6 @@
  * - simultaneous pulls of one reference are shared, and their result is used for a minute;
  * - with the image present, the registry must start to answer within three seconds.
  */
-
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock } from '../../proto/runtime/runtime.ts';
 import { untilAborted } from '../../proto/runtime/runtime.ts';

@@ -3,7 +3,6 @@
  * against the join token, and re-enrolment, for a node whose certificate TLS rejects. In: addresses, a token
  * or the present identity, a request. Out: verified certificates. It keeps no state and writes no files.
  */
-
 import { sign } from 'node:crypto';
 import type { NodeAvailability } from '../../proto/objects/objects.ts';
 import { rootDigestOf, verifyIdentity } from '../../proto/pki/certificate.ts';

@@ -5,7 +5,6 @@
  * and read back when no manager can be reached. An update's items replace those with the same id; a complete
  * one replaces everything.
  */
-
 import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import type { OverlayEndpoint } from '../../proto/generated/shoal/v1/OverlayEndpoint.ts';
 import type { OverlayNetwork } from '../../proto/generated/shoal/v1/OverlayNetwork.ts';

@@ -2,7 +2,6 @@
  * The data plane's plan: the operations that lead from the actual to the desired state. Pure. The same plan
  * is executed (plan-executor.ts), printed (`shoal network diff`) and tested.
  */
-
 import { assertNever } from '../../proto/runtime/errors.ts';
 import { isIpv6 } from '../../proto/syntax/ip-address.ts';
 import { bridgeName, type DesiredDataPlane } from './desired-state.ts';

@@ -4,7 +4,6 @@
  * only). After a restart it finds the containers with this node's id and reports their state; it restarts
  * none of them.
  */
-
 import pLimit from 'p-limit';
 import { taskStateRank } from '../../proto/objects/task-state.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';

@@ -1,5 +1,4 @@
 /** Parses the values of flags: durations, sizes, ports, key=value lists and others. Pure; errors are UsageErrors with the value. */
-
 import { mostPorts } from '../../proto/networks/published-ports.ts';
 import type {
   FileTarget,

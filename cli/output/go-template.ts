@@ -2,7 +2,6 @@
  * Go templates of `--format`, filled in with any value: text out. The syntax is that of proto/syntax/template-syntax.ts; the
  * functions are Docker's (template-functions.ts). Unlike in a service's templates, a field that does not exist is no error. Pure.
  */
-
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { type Dialect, fillTemplate } from '../../proto/syntax/template-filling.ts';
 import { type Node, type Pipe, parseTemplate as parseSyntax } from '../../proto/syntax/template-syntax.ts';

@@ -2,7 +2,6 @@
  * Splits assignment messages that are larger than gRPC receivers accept (4 MB by default, as in stock engines) into
  * several, each of which applies to the one before. Pure.
  */
-
 import type { AssignmentChange__Output as WireChange } from '../../proto/generated/docker/swarmkit/v1/AssignmentChange.ts';
 import type { AssignmentsMessage__Output as WireAssignments } from '../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
 import { groupBySize } from '../../proto/runtime/grouping.ts';

@@ -2,7 +2,6 @@
  * gRPC bindings of the dispatcher on the cluster's port. They check the caller's role and take the node's id from its
  * certificate only. On a follower they return the leader's address. They have no state.
  */
-
 import * as grpc from '@grpc/grpc-js';
 import type { SessionHeartbeat } from '../../proto/generated/shoal/v1/SessionHeartbeat.ts';
 import type { SessionHeartbeatResponse } from '../../proto/generated/shoal/v1/SessionHeartbeatResponse.ts';

@@ -6,6 +6,7 @@
  * does not depend on a transport: dispatcher-service.ts binds it to gRPC, and the simulator calls it directly. It
  * runs on the leader only.
  */
+
 import type { AssignmentsMessage__Output as WireAssignments } from '../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
 import type { HeartbeatResponse__Output as WireHeartbeat } from '../../proto/generated/docker/swarmkit/v1/HeartbeatResponse.ts';
 import type { SessionMessage__Output as WireSession } from '../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
@@ -14,7 +15,7 @@ import type { EndpointsUpdate } from '../../proto/generated/shoal/v1/EndpointsUp
 import { type Id, type NodeId, newId, type TaskId } from '../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import type { Sink, StreamHandle } from '../../proto/rpc/grpc-stream.ts';
-import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { asShoalError, isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { LoopTime } from '../../proto/runtime/loop-time.ts';
 import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
 import type { Propose } from '../model/change.ts';
@@ -453,7 +454,7 @@ export class Dispatcher {
     if (!isShoalError(error, 'not-found')) {
       this.#log.error({ node: nodeId, error: messageOf(error) }, "can't send to the agent");
     }
-    sink.end(isShoalError(error) ? error : new ShoalError('internal', messageOf(error), { cause: error }));
+    sink.end(asShoalError(error));
   }
 
   #requireStarted(): void {

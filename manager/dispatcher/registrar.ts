@@ -1,5 +1,4 @@
 /** Admits agents that open a session. In: their requests. Out: their nodes' descriptions in the store, or refusals. */
-
 import type { SessionRequest__Output as WireSessionRequest } from '../../proto/generated/docker/swarmkit/v1/SessionRequest.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';

@@ -1,5 +1,4 @@
 /** What is stored about a node whose agent opens a session, and what the agent is sent. Pure. */
-
 import type { SessionMessage__Output as WireSession } from '../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
 import type { SessionRequest__Output as WireSessionRequest } from '../../proto/generated/docker/swarmkit/v1/SessionRequest.ts';
 import { hasDataPlane } from '../../proto/networks/data-plane.ts';

@@ -3,7 +3,6 @@
  * streams, requests of managers. Out: a dispatch to the agent, or the reason why that is impossible. The command
  * itself does not pass through the leader.
  */
-
 import type { ExecRequest } from '../../proto/generated/shoal/v1/ExecRequest.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { engineIdLabel } from '../../proto/objects/node-labels.ts';

@@ -2,7 +2,6 @@
  * Reads the clock of another manager over the network. When the clocks differ so much that certificates are invalid
  * for one side, no request is possible; the difference is then estimated from the dates of the presented certificate.
  */
-
 import { connect } from 'node:tls';
 import type { NodeIdentity, RpcChannel } from '../../proto/rpc/grpc.ts';
 import { agentKeepalive } from '../../proto/rpc/keepalive.ts';

@@ -6,7 +6,6 @@
  * when the reader has received the last ones. A node that sends nothing within a time limit is reported, and the rest
  * continues without it. The broker runs on the leader only and does not depend on a transport.
  */
-
 import type { LogMessage__Output as WireLine } from '../../proto/generated/docker/swarmkit/v1/LogMessage.ts';
 import type { PublishLogsMessage__Output as WirePublish } from '../../proto/generated/docker/swarmkit/v1/PublishLogsMessage.ts';
 import type { SubscribeLogsMessage__Output as WireLines } from '../../proto/generated/docker/swarmkit/v1/SubscribeLogsMessage.ts';

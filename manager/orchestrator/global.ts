@@ -3,7 +3,6 @@
  * the constraints. A paused node keeps its task but gets no new one. A key is a service (all nodes and the rolling
  * update) or `service@node` (one node).
  */
-
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
 import type { Change } from '../model/change.ts';

@@ -10,7 +10,6 @@
  *
  * A key is a service or, when only one slot is affected, its slot (as slotKey of model/tables.ts).
  */
-
 import type { Service, Task } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';

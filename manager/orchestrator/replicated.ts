@@ -2,7 +2,6 @@
  * Replicated services: one slot for each replica. A key is a service (scale, rolling update and all slots) or
  * `service/slot` (one slot).
  */
-
 import type { Service, Task } from '../../proto/objects/objects.ts';
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import type { Change } from '../model/change.ts';

@@ -3,7 +3,6 @@
  * the other, then over nodes by the service's tasks there, then by all tasks. Nodes where the revision failed often
  * recently come last (SwarmKit's rule).
  */
-
 import type { Placement } from '../../proto/objects/objects.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { NodeEntry } from './node-table.ts';

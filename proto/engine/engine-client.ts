@@ -3,7 +3,6 @@
  * one for each request. Out: responses as JSON or streams, and the API version that both sides support. The only
  * state is the engine's last reported API version.
  */
-
 import http, { type IncomingHttpHeaders, type IncomingMessage } from 'node:http';
 import { Duplex } from 'node:stream';
 import { text } from 'node:stream/consumers';

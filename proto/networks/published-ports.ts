@@ -2,7 +2,6 @@
  * A service's endpoint: its published ports with all defaults set. It is stored when the service is created, and
  * the allocator completes it.
  */
-
 import type { EndpointSpec, PortConfig, Service, ServiceSpec } from '../objects/objects.ts';
 import { groupBy } from '../runtime/grouping.ts';
 

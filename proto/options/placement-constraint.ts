@@ -5,7 +5,6 @@
  * The rules are SwarmKit's: keys and values are compared case-insensitively, names of labels exactly; a label that
  * a node lacks counts as an empty value; an unknown key matches no node.
  */
-
 import type { ClusterNode, Labels } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { contains, parseSubnet, parseUnmapped, type Subnet } from '../syntax/ip-address.ts';

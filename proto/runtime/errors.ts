@@ -82,6 +82,11 @@ export function isShoalError(error: unknown, code?: ErrorCode): error is ShoalEr
   return error instanceof ShoalError && (code === undefined || error.code === code);
 }
 
+/** `error` itself when it is a ShoalError, else one with the code `internal` and the same message. */
+export function asShoalError(error: unknown): ShoalError {
+  return isShoalError(error) ? error : new ShoalError('internal', messageOf(error), { cause: error });
+}
+
 /** The message of any thrown value. */
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);

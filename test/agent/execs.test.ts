@@ -1,7 +1,6 @@
 /** Commands in tasks, from a manager to a node's engine, over TLS on loopback ports. */
 import assert from 'node:assert/strict';
 import { Agent } from '../../agent/agent.ts';
-import { SimulatedEngine } from '../../agent/engine/simulated/simulated-engine.ts';
 import { Dispatcher } from '../../manager/dispatcher/dispatcher.ts';
 import { registerDispatcher } from '../../manager/dispatcher/dispatcher-service.ts';
 import { ExecDispatcher } from '../../manager/exec/exec-dispatcher.ts';
@@ -17,6 +16,7 @@ import { silentLog } from '../../proto/runtime/runtime.ts';
 import { makeCluster, makeNode, makeRevision, makeTask, TestBed } from '../manager/dispatcher/cluster.ts';
 import { makeRoot, type TestRoot } from '../proto/certificates.ts';
 import { seededRandom } from '../simulation/effects/random.ts';
+import { ControlledEngine } from './engine/controlled-engine.ts';
 import { MemoryTaskFiles, MemoryTaskStore } from './memory-stores.ts';
 import { realClock, waitFor } from './wait.ts';
 
@@ -64,7 +64,7 @@ describe('commands in tasks over gRPC', function () {
   let addresses: string[];
   let boards: ExecSessions[];
   let leader: number;
-  let engine: SimulatedEngine;
+  let engine: ControlledEngine;
   let agent: Agent;
 
   before(async () => {
@@ -93,7 +93,7 @@ describe('commands in tasks over gRPC', function () {
     addresses = [];
     boards = [];
     for (const number of [0, 1]) await listen(number);
-    engine = new SimulatedEngine({ clock, random: seededRandom(3) });
+    engine = new ControlledEngine({ clock, random: seededRandom(3) });
     agent = await join();
     await waitFor(() => bed.task('a').Status.State === 'running', patienceMs, 'a running task');
   });

@@ -1,7 +1,6 @@
 /** The agent against the managers' own dispatcher and log broker, over TLS on a loopback port. */
 import assert from 'node:assert/strict';
 import { Agent } from '../../agent/agent.ts';
-import { SimulatedEngine } from '../../agent/engine/simulated/simulated-engine.ts';
 import { Dispatcher } from '../../manager/dispatcher/dispatcher.ts';
 import { registerDispatcher } from '../../manager/dispatcher/dispatcher-service.ts';
 import { LogBroker, notLeader } from '../../manager/logs/broker.ts';
@@ -22,6 +21,7 @@ import {
 } from '../manager/dispatcher/cluster.ts';
 import { makeRoot, type TestRoot } from '../proto/certificates.ts';
 import { seededRandom } from '../simulation/effects/random.ts';
+import { ControlledEngine } from './engine/controlled-engine.ts';
 import { MemoryTaskFiles, MemoryTaskStore } from './memory-stores.ts';
 import { realClock, waitFor } from './wait.ts';
 
@@ -41,7 +41,7 @@ describe('agent over gRPC', () => {
   let dispatcher: Dispatcher;
   let broker: LogBroker;
   let managers: Manager[];
-  let engine: SimulatedEngine;
+  let engine: ControlledEngine;
   let agent: Agent;
 
   before(async () => {
@@ -70,7 +70,7 @@ describe('agent over gRPC', () => {
     managers = [];
     for (const name of ['manager1', 'manager2']) managers.push(await listen(name));
     managers[1]!.leads = true;
-    engine = new SimulatedEngine({ clock, random: seededRandom(3) });
+    engine = new ControlledEngine({ clock, random: seededRandom(3) });
     agent = await join();
   });
 

@@ -1,13 +1,11 @@
 /** An agent on a simulated engine with a virtual clock, and managers that the test controls. */
 import { Agent, type AgentOptions } from '../../agent/agent.ts';
-import {
-  SimulatedEngine,
-  type SimulatedEngineOptions,
-} from '../../agent/engine/simulated/simulated-engine.ts';
+import type { SimulatedEngineOptions } from '../../agent/engine/simulated/simulated-engine.ts';
 import type { WireTask } from '../../agent/message-conversion.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../simulation/effects/clock.ts';
 import { seededRandom } from '../simulation/effects/random.ts';
+import { ControlledEngine } from './engine/controlled-engine.ts';
 import { FakeManagers } from './fake-dispatcher.ts';
 import { MemoryTaskFiles, MemoryTaskStore } from './memory-stores.ts';
 
@@ -15,7 +13,7 @@ export const nodeId = 'node0000000000000000000aa';
 
 export interface TestNode {
   readonly clock: VirtualClock;
-  readonly engine: SimulatedEngine;
+  readonly engine: ControlledEngine;
   readonly managers: FakeManagers;
   readonly taskStore: MemoryTaskStore;
   readonly files: MemoryTaskFiles;
@@ -36,7 +34,7 @@ export async function startNode(
 ): Promise<TestNode> {
   const clock = new VirtualClock();
   const random = seededRandom(11);
-  const engine = new SimulatedEngine({ clock, random, startMs: [5, 20], pullMs: [1, 5], ...engineOptions });
+  const engine = new ControlledEngine({ clock, random, startMs: [5, 20], pullMs: [1, 5], ...engineOptions });
   const managers = new FakeManagers(clock, addresses);
   const taskStore = new MemoryTaskStore();
   const files = new MemoryTaskFiles();

@@ -3,7 +3,6 @@
  * data, e.g. a build's context, after it has sent a response. As with plain sockets, a failed write must not
  * discard data that was received: the reader still gets all of it, then the end.
  */
-
 import net from 'node:net';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 

@@ -1,5 +1,4 @@
 /** Reads the addresses of the engine's containers: those that they have, and those that they get again when they start. */
-
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import type { AddressedContainer } from '../engine.ts';

@@ -3,7 +3,6 @@
  * only user of the engine's socket. Requests contain no API version: engines drop old ones, and every field
  * used here has kept its meaning since 1.41. It keeps no state of containers.
  */
-
 import type { Duplex } from 'node:stream';
 import { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { GenericResource } from '../../../proto/objects/objects.ts';

@@ -2,7 +2,6 @@
  * Follows the Docker Engine's events, reconnecting for ever. In: the engine's API. Out: events of containers,
  * and whether the engine answers. A process that hangs keeps its connections open, so it is pinged regularly.
  */
-
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay, type Random, type Timer } from '../../../proto/runtime/runtime.ts';

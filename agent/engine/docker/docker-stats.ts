@@ -1,5 +1,4 @@
 /** Reads the resource usage of a Docker Engine's containers through its API. It keeps no state. */
-
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { EngineStats } from '../engine.ts';
 

@@ -1,5 +1,4 @@
 /** Lists and removes what takes room on a Docker Engine's disk. Nothing is forced, so the engine refuses what is in use. */
-
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import type { EngineStorage, StoredContainer, StoredImage } from '../engine.ts';

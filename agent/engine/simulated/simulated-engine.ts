@@ -3,7 +3,6 @@
  * nodes and for `shoald --simulate`. It fulfils the engine's contract (test/agent/engine/compliance.ts).
  * simulated-requests.ts lists the images and labels that define a container's behaviour.
  */
-
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, delay, type Random } from '../../../proto/runtime/runtime.ts';
 import { createdContainer } from '../created-container.ts';
@@ -53,7 +52,7 @@ export interface SimulatedEngineOptions {
   readonly remember?: (memory: string) => void;
 }
 
-interface Running {
+export interface Running {
   state: ContainerState;
   readonly request: ContainerRequest;
   readonly lines: EngineLogLine[];
@@ -75,20 +74,21 @@ export class SimulatedEngine implements Engine {
   /** Signals sent to containers, oldest first. */
   readonly signals: { readonly containerId: string; readonly signal: string }[] = [];
   readonly #options: SimulatedEngineOptions;
-  readonly #clock: Clock;
+  protected readonly clock: Clock;
   readonly #random: Random;
-  readonly #containers = new Map<string, Running>();
+  protected readonly containers = new Map<string, Running>();
   readonly #networks = new Map<string, EngineNetworkRequest & { id: string }>();
-  readonly #watchers = new Set<(event: EngineEvent) => void>();
-  readonly #logs = new SimulatedLogs();
-  #crashes = 0;
-  #crashReason: string | undefined;
+  protected readonly watchers = new Set<(event: EngineEvent) => void>();
+  protected readonly readers = new SimulatedLogs();
+  /** Tests make the engine fail: see test/agent/engine/controlled-engine.ts. */
+  protected crashes = 0;
+  protected crashReason: string | undefined;
   #nextPid = 1000;
   #nextPort = firstEphemeralPort;
 
   constructor(options: SimulatedEngineOptions) {
     this.#options = options;
-    this.#clock = options.clock;
+    this.clock = options.clock;
     this.#random = options.random;
     if (options.from !== undefined) this.#restoreState(options.from);
   }
@@ -98,7 +98,7 @@ export class SimulatedEngine implements Engine {
     for (const network of memory.networks) this.#networks.set(network.name, network);
     for (const { state, request, networks } of memory.containers) {
       const container: Running = { state, request, networks, lines: [], run: 0 };
-      this.#containers.set(state.id, container);
+      this.containers.set(state.id, container);
       if (state.phase === 'running') this.#plan(container);
     }
   }
@@ -107,7 +107,7 @@ export class SimulatedEngine implements Engine {
     if (!this.#options.remember) return;
     const memory: Memory = {
       networks: [...this.#networks.values()],
-      containers: [...this.#containers.values()].map(({ state, request, networks }) => ({
+      containers: [...this.containers.values()].map(({ state, request, networks }) => ({
         state,
         request,
         networks,
@@ -146,7 +146,7 @@ export class SimulatedEngine implements Engine {
   async create(request: ContainerRequest): Promise<{ readonly id: string }> {
     this.#requireRunning();
     this.calls.create += 1;
-    await delay(this.#clock, 0);
+    await delay(this.clock, 0);
     this.#requireRunning();
     if (request.image.startsWith('missing:')) {
       throw new ShoalError('not-found', `No such image: ${request.image}`);
@@ -154,7 +154,7 @@ export class SimulatedEngine implements Engine {
     if (request.image.startsWith('refused:')) {
       throw new ShoalError('invalid-argument', `the simulated engine refuses ${request.image}`);
     }
-    for (const other of this.#containers.values()) {
+    for (const other of this.containers.values()) {
       if (other.state.name === request.name) {
         throw new ShoalError(
           'already-exists',
@@ -170,7 +170,7 @@ export class SimulatedEngine implements Engine {
     }
     const id = hexadecimal(this.#random.bytes(32));
     const state = createdContainer(id, request);
-    this.#containers.set(id, { state, request, lines: [], networks, run: 0 });
+    this.containers.set(id, { state, request, lines: [], networks, run: 0 });
     this.#saveState();
     return { id };
   }
@@ -178,11 +178,11 @@ export class SimulatedEngine implements Engine {
   async start(containerId: string): Promise<void> {
     this.#requireRunning();
     this.calls.start += 1;
-    const container = this.#container(containerId);
+    const container = this.container(containerId);
     if (container.state.phase === 'running') return;
     await this.take(this.#options.startMs);
     this.#requireRunning();
-    this.#container(containerId);
+    this.container(containerId);
     if (container.request.image.startsWith('broken:')) {
       const error = `the simulated engine cannot start ${container.request.image}`;
       container.state = { ...container.state, error, exitCode: 127 };
@@ -201,25 +201,25 @@ export class SimulatedEngine implements Engine {
       ...healthCheckIn(container.request, this.#options.knowsStartInterval !== false),
       ports: portsOf(container.request, () => this.#nextPort++),
     };
-    this.#emit({ kind: 'container', containerId: container.state.id, action: 'start' });
+    this.emit({ kind: 'container', containerId: container.state.id, action: 'start' });
     this.#plan(container);
   }
 
   async stop(containerId: string, graceMs: number): Promise<void> {
     this.#requireRunning();
     this.calls.stop += 1;
-    const container = this.#container(containerId);
+    const container = this.container(containerId);
     if (container.state.phase !== 'running') return;
     const { run } = container;
     const wantedMs = behaviourOf(container.request).stopMs ?? this.#draw(this.#options.stopMs);
-    await delay(this.#clock, Math.min(wantedMs, graceMs));
+    await delay(this.clock, Math.min(wantedMs, graceMs));
     this.#requireRunning();
-    if (container.run === run) this.#end(container, wantedMs > graceMs ? 137 : 0);
+    if (container.run === run) this.end(container, wantedMs > graceMs ? 137 : 0);
   }
 
   async signal(containerId: string, signal: string): Promise<void> {
     this.#requireRunning();
-    const { state } = this.#container(containerId);
+    const { state } = this.container(containerId);
     if (state.phase !== 'running') {
       throw new ShoalError('already-exists', `Container ${containerId} is not running`);
     }
@@ -229,30 +229,30 @@ export class SimulatedEngine implements Engine {
   async remove(containerId: string): Promise<void> {
     this.#requireRunning();
     this.calls.remove += 1;
-    const container = this.#container(containerId);
-    if (container.state.phase === 'running') this.#end(container, 137);
+    const container = this.container(containerId);
+    if (container.state.phase === 'running') this.end(container, 137);
     this.vanish(container.state.id);
   }
 
   async inspect(containerId: string): Promise<ContainerState> {
     this.#requireRunning();
     this.calls.inspect += 1;
-    return this.#container(containerId).state;
+    return this.container(containerId).state;
   }
 
   async list(labels: Readonly<Record<string, string>>): Promise<readonly ContainerState[]> {
     this.#requireRunning();
     this.calls.list += 1;
-    return [...this.#containers.values()]
+    return [...this.containers.values()]
       .map((container) => container.state)
       .filter((state) => carries(state.labels, labels));
   }
 
   async *logs(containerId: string, options: LogOptions, signal: AbortSignal): AsyncIterable<EngineLogLine> {
     this.#requireRunning();
-    const container = this.#container(containerId);
-    const isRunning = () => container.state.phase === 'running' && this.#containers.has(container.state.id);
-    yield* this.#logs.read(container.lines, options, signal, isRunning);
+    const container = this.container(containerId);
+    const isRunning = () => container.state.phase === 'running' && this.containers.has(container.state.id);
+    yield* this.readers.read(container.lines, options, signal, isRunning);
   }
 
   async ensureNetwork(request: EngineNetworkRequest): Promise<string> {
@@ -272,7 +272,7 @@ export class SimulatedEngine implements Engine {
     this.#requireRunning();
     const isUsed = ({ networks, state: { phase, labels } }: Running) =>
       networks.includes(name) && !(phase === 'exited' && endedLabel in labels);
-    if ([...this.#containers.values()].some(isUsed)) return false;
+    if ([...this.containers.values()].some(isUsed)) return false;
     this.#networks.delete(name);
     this.#saveState();
     return true;
@@ -287,10 +287,10 @@ export class SimulatedEngine implements Engine {
 
   watch(listener: (event: EngineEvent) => void, signal: AbortSignal): void {
     if (signal.aborted) return;
-    this.#watchers.add(listener);
-    signal.addEventListener('abort', () => this.#watchers.delete(listener), { once: true });
-    this.#clock.after(0, () => {
-      if (this.#crashReason === undefined && this.#watchers.has(listener)) listener({ kind: 'engine-back' });
+    this.watchers.add(listener);
+    signal.addEventListener('abort', () => this.watchers.delete(listener), { once: true });
+    this.clock.after(0, () => {
+      if (this.crashReason === undefined && this.watchers.has(listener)) listener({ kind: 'engine-back' });
     });
   }
 
@@ -308,123 +308,67 @@ export class SimulatedEngine implements Engine {
     };
   }
 
-  /** The container's main process ends with `exitCode`. */
-  exit(containerId: string, exitCode: number): void {
-    this.#end(this.#container(containerId), exitCode);
-  }
-
-  /** The kernel kills the container because it is out of memory. */
-  runOutOfMemory(containerId: string): void {
-    const container = this.#container(containerId);
-    container.state = { ...container.state, oomKilled: true };
-    this.#emit({ kind: 'container', containerId: container.state.id, action: 'oom' });
-    this.#end(container, 137);
-  }
-
   /** The container's health check now says `health`. */
   setHealth(containerId: string, health: Health, output = ''): void {
-    const container = this.#container(containerId);
+    const container = this.container(containerId);
     container.state = { ...container.state, health, healthOutput: output };
-    this.#emit({ kind: 'container', containerId: container.state.id, action: 'health_status' });
+    this.emit({ kind: 'container', containerId: container.state.id, action: 'health_status' });
   }
 
   /** The container is removed, as by `docker rm -f`. */
   vanish(containerId: string): void {
-    const container = this.#container(containerId);
+    const container = this.container(containerId);
     // Cancels the events that were planned for it.
     container.run += 1;
-    this.#containers.delete(container.state.id);
+    this.containers.delete(container.state.id);
     this.execs.forget(container.state.id);
-    this.#emit({ kind: 'container', containerId: container.state.id, action: 'destroy' });
-    this.#logs.notify();
-  }
-
-  /** The container writes a line. */
-  write(containerId: string, text: string, stream: 'stdout' | 'stderr' = 'stdout'): void {
-    this.#container(containerId).lines.push({
-      stream,
-      timestamp: new Date(this.#clock.now()).toISOString(),
-      data: new TextEncoder().encode(`${text}\n`),
-    });
-    this.#logs.notify();
-  }
-
-  /** The engine stops answering. */
-  crash(reason = 'the simulated engine was stopped'): void {
-    this.#crashReason = reason;
-    this.#crashes += 1;
-    for (const watcher of [...this.#watchers]) watcher({ kind: 'engine-lost', reason });
-  }
-
-  /**
-   * Answers again; without `containersSurvive` all containers were killed in the meantime, without an event.
-   */
-  recover(options: { containersSurvive: boolean }): void {
-    if (!options.containersSurvive) {
-      for (const container of this.#containers.values()) {
-        if (container.state.phase !== 'running') continue;
-        container.run += 1;
-        container.state = { ...container.state, phase: 'exited', pid: 0, exitCode: 137 };
-      }
-    }
-    this.#crashReason = undefined;
-    this.#emit({ kind: 'engine-back' });
-    this.#logs.notify();
-  }
-
-  /** The requests of all existing containers by container id. */
-  requests(): ReadonlyMap<string, ContainerRequest> {
-    return new Map([...this.#containers].map(([id, { request }]) => [id, request]));
-  }
-
-  /** The states of all containers, even while the engine does not answer. */
-  states(): readonly ContainerState[] {
-    return [...this.#containers.values()].map(({ state }) => state);
+    this.emit({ kind: 'container', containerId: container.state.id, action: 'destroy' });
+    this.readers.notify();
   }
 
   /** Plans the events that the image and labels define for a container that has just been started. */
   #plan(container: Running): void {
     const { run } = container;
     const later = (delayMs: number, action: () => void): void => {
-      this.#clock.after(delayMs, () => {
+      this.clock.after(delayMs, () => {
         if (container.run === run && container.state.phase === 'running') action();
       });
     };
     const { exitAfterMs, exitCode, health, healthAfterMs } = behaviourOf(container.request);
-    if (exitAfterMs !== undefined) later(exitAfterMs, () => this.#end(container, exitCode));
+    if (exitAfterMs !== undefined) later(exitAfterMs, () => this.end(container, exitCode));
     if (health === 'healthy' || health === 'unhealthy') {
       const output = health === 'unhealthy' ? 'the simulated health check failed' : '';
       later(healthAfterMs, () => this.setHealth(container.state.id, health, output));
     }
   }
 
-  #end(container: Running, exitCode: number): void {
+  protected end(container: Running, exitCode: number): void {
     if (container.state.phase !== 'running') return;
     container.run += 1;
     container.state = { ...container.state, phase: 'exited', pid: 0, exitCode, ports: [] };
-    this.#emit({ kind: 'container', containerId: container.state.id, action: 'die' });
-    this.#logs.notify();
+    this.emit({ kind: 'container', containerId: container.state.id, action: 'die' });
+    this.readers.notify();
   }
 
-  #container(containerId: string): Running {
-    const byId = this.#containers.get(containerId);
+  protected container(containerId: string): Running {
+    const byId = this.containers.get(containerId);
     if (byId !== undefined) return byId;
-    for (const container of this.#containers.values()) {
+    for (const container of this.containers.values()) {
       if (container.state.name === containerId) return container;
     }
     throw new ShoalError('not-found', `No such container: ${containerId}`);
   }
 
   #requireRunning(): void {
-    if (this.#crashReason !== undefined) {
-      throw new ShoalError('unavailable', `Cannot connect to the engine: ${this.#crashReason}`);
+    if (this.crashReason !== undefined) {
+      throw new ShoalError('unavailable', `Cannot connect to the engine: ${this.crashReason}`);
     }
   }
 
-  #emit(event: EngineEvent): void {
+  protected emit(event: EngineEvent): void {
     this.#saveState();
-    if (this.#crashReason !== undefined) return;
-    for (const watcher of [...this.#watchers]) watcher(event);
+    if (this.crashReason !== undefined) return;
+    for (const watcher of [...this.watchers]) watcher(event);
   }
 
   #draw(range: readonly [number, number] | undefined): number {
@@ -433,9 +377,9 @@ export class SimulatedEngine implements Engine {
 
   /** Throws when the engine has crashed meanwhile: a restarted one does not continue its requests. */
   protected async take(range: readonly [number, number] | undefined): Promise<void> {
-    const crashes = this.#crashes;
-    await delay(this.#clock, this.#draw(range));
-    if (this.#crashes !== crashes) throw new ShoalError('unavailable', 'the engine ended while it worked');
+    const crashes = this.crashes;
+    await delay(this.clock, this.#draw(range));
+    if (this.crashes !== crashes) throw new ShoalError('unavailable', 'the engine ended while it worked');
   }
 }
 

@@ -2,7 +2,6 @@
  * Runs commands in simulated containers: `echo WORDS` prints them, `cat` prints its input until that ends,
  * `exit N` exits with N, all others are not found (127). It never writes to a disk.
  */
-
 import { Duplex } from 'node:stream';
 import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import type { ExecCommand } from '../../../proto/objects/exec-command.ts';

@@ -4,7 +4,6 @@
  * network's id; daemons that share an engine share it. These networks don't leave the host, so a network's
  * `encrypted` option has no effect on them.
  */
-
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { hostOf, isIpv6 } from '../../../proto/syntax/ip-address.ts';

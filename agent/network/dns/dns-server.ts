@@ -4,7 +4,6 @@
  * (dns-zone.ts decides on them). Queries for other names are forwarded to the client's own upstream servers, else to
  * those of the engine or the host.
  */
-
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { createConnection, createServer, type Server, type Socket as TcpSocket } from 'node:net';
 import packet from 'dns-packet';

@@ -4,7 +4,6 @@
  * replaced: the new one is ready to listen before the old one exits, so that DNS queries fail only for a
  * moment. That of 0.2.0 listens on another port, and exits once the rules lead to the new one. One that has ended is started again.
  */
-
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';

@@ -3,7 +3,6 @@
  * ms against 1 ms, measured on 2026-12-19), and every node has to apply a change before it is complete. In:
  * commands. Out: a promise that they were applied as one transaction, or nft's error message.
  */
-
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
 import pLimit from 'p-limit';

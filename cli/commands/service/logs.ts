@@ -1,5 +1,4 @@
 /** shoal service logs: the output of a service's or a task's containers on all nodes. */
-
 import type { Command } from 'commander';
 import { errorCodeHeader, errorOfResponse } from '../../../proto/api/http-errors.ts';
 import { frames, streamNumbers } from '../../../proto/engine/stream-frames.ts';

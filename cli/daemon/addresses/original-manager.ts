@@ -2,7 +2,6 @@
  * Finds out whether this host is a copy of a manager that still runs. The copy must not start its manager: it would vote
  * under the original's name, or lead a second cluster with the same services.
  */
-
 import { connect } from 'node:tls';
 import type { HeldIdentity } from '../../../agent/identity/identity-options.ts';
 import { duplicateNode } from '../../../proto/rpc/duplicate-node.ts';

@@ -2,7 +2,6 @@
  * What monitoring asks of a daemon, over HTTP: /metrics for Prometheus, /health and /ready for load balancers and
  * service managers. In: its address, metrics and state. It answers anyone who reaches it, and nothing secret.
  */
-
 import { createServer, type Server } from 'node:http';
 import { Counter, Gauge, type Registry } from 'prom-client';
 import { messageOf } from '../../../proto/runtime/errors.ts';

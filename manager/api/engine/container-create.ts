@@ -8,7 +8,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { EngineClient, EngineResponse } from '../../../proto/engine/engine-client.ts';
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
-import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { asShoalError, isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { hostOf, isIpv6, macAddressOf } from '../../../proto/syntax/ip-address.ts';
 import type { ApiHost, ContainerNetwork } from '../api-host.ts';
 import type { EngineNetwork } from './engine-networks.ts';
@@ -74,11 +74,7 @@ export async function createContainer(
     send(response, answer.status, answer.json);
   } catch (error) {
     for (const { release } of attached.values()) release();
-    refuseRequest(
-      request,
-      response,
-      isShoalError(error) ? error : new ShoalError('internal', messageOf(error)),
-    );
+    refuseRequest(request, response, asShoalError(error));
   }
 }
 

@@ -2,7 +2,6 @@
  * Commands in tasks on any node. POST /tasks/{id}/exec creates an exec session; Docker's own /exec/{id}/start, resize
  * and json then work with it as with an engine's.
  */
-
 import type { IncomingMessage } from 'node:http';
 import { unescape as decodeParameter } from 'node:querystring';
 import { type Duplex, PassThrough } from 'node:stream';

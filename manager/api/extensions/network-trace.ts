@@ -3,7 +3,6 @@
  * the store, and diagnostic queries to the node where the connection starts and to those of the tasks where it may
  * end. A real DNS query and real connections then test what these report (trace-probes.ts).
  */
-
 import { Router } from 'express';
 import {
   type NetworkTrace,

@@ -1,5 +1,4 @@
 /** The `filters` parameter of lists: parsed, checked and matched as the Docker Engine does. */
-
 import { createContext, Script } from 'node:vm';
 import type { Request } from 'express';
 import type { Labels } from '../../../proto/objects/objects.ts';

@@ -1,5 +1,4 @@
 /** /services/{id}/logs and /tasks/{id}/logs: log lines from all nodes that run the tasks, as one stream. */
-
 import { type Request, type Response, Router } from 'express';
 import { errorCodeHeader } from '../../../proto/api/http-errors.ts';
 import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';

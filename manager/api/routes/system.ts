@@ -1,5 +1,4 @@
 /** /_ping, /version and /info, which clients request first. */
-
 import type { IncomingHttpHeaders } from 'node:http';
 import os from 'node:os';
 import { type Response, Router } from 'express';

@@ -5,7 +5,6 @@
  * to stop the task only then. That wait has a timeout, so that a node that does not respond can't delay others for
  * long.
  */
-
 import type { EndpointsAnswer } from '../../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../../proto/generated/shoal/v1/EndpointsQuestion.ts';
 import type { EndpointsReport } from '../../../proto/generated/shoal/v1/EndpointsReport.ts';
@@ -16,7 +15,7 @@ import type { NetworkId, NodeId, ServiceId, TaskId } from '../../../proto/object
 import { dataPathLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode, Task } from '../../../proto/objects/objects.ts';
 import type { Sink, StreamHandle } from '../../../proto/rpc/grpc-stream.ts';
-import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { asShoalError, isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
 import type { Commit, StoreEvent } from '../../model/store-event.ts';
 import type { View } from '../../model/view.ts';
@@ -115,9 +114,7 @@ export class EndpointPublisher {
             { node: nodeId, error: messageOf(error) },
             "can't send endpoints to the node",
           );
-          sink.end(
-            isShoalError(error) ? error : new ShoalError('internal', messageOf(error), { cause: error }),
-          );
+          sink.end(asShoalError(error));
         },
       ),
     };

@@ -2,7 +2,6 @@
  * Tests whether a host is up without a program of ours on it, by a TCP connection to its cluster port. A refused
  * connection counts as up, because the host's kernel sent the refusal.
  */
-
 import { connect } from 'node:net';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';

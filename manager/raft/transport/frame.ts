@@ -2,15 +2,8 @@
  * Encoding of frames between two managers. A frame has messages, requests to the leader or its responses, as many
  * as there are at once: a unary gRPC call for each request would cost more than the change itself. Pure.
  */
-
 import { pack, unpack } from 'msgpackr';
-import {
-  type ErrorCode,
-  errorTable,
-  isShoalError,
-  messageOf,
-  ShoalError,
-} from '../../../proto/runtime/errors.ts';
+import { asShoalError, type ErrorCode, errorTable, ShoalError } from '../../../proto/runtime/errors.ts';
 import { groupBySize } from '../../../proto/runtime/grouping.ts';
 import type { Message } from '../core/types.ts';
 import { malformed, messagesOf } from './message-codec.ts';
@@ -78,7 +71,7 @@ export function encodeResponses(responses: readonly ForwardedResponse[]): Buffer
 }
 
 export function encodeRefusal(error: unknown): Buffer {
-  const { code, message, details } = toShoalError(error);
+  const { code, message, details } = asShoalError(error);
   return pack([refusalMark, [0, code, message, details]]);
 }
 
@@ -99,11 +92,6 @@ export function decodeFrame(bytes: Uint8Array): Frame {
     return { kind: 'refusal', error: refusal.error };
   }
   return { kind: 'messages', messages: messagesOf(list) };
-}
-
-/** Any error as one that can be sent to another manager. */
-export function toShoalError(error: unknown): ShoalError {
-  return isShoalError(error) ? error : new ShoalError('internal', messageOf(error));
 }
 
 function requestFromWire(wire: unknown): ForwardedRequest {

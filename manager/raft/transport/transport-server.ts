@@ -13,7 +13,7 @@ import type { RpcServer } from '../../../proto/rpc/grpc-server.ts';
 import { toGrpcStatus, unaryHandler } from '../../../proto/rpc/grpc-status.ts';
 import type { Link } from '../../../proto/rpc/link.ts';
 import { versionsOnly } from '../../../proto/rpc/link-version.ts';
-import { assertNever, ShoalError } from '../../../proto/runtime/errors.ts';
+import { asShoalError, assertNever, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
 import type { MemberId, Message } from '../core/types.ts';
 import { noCommonVersion } from '../member-errors.ts';
@@ -25,7 +25,6 @@ import {
   encodeResponses,
   type ForwardedRequest,
   type ForwardedResponse,
-  toShoalError,
 } from './frame.ts';
 import { withSnapshotData } from './message-codec.ts';
 import type { ReleaseEncoder } from './peer.ts';
@@ -92,7 +91,7 @@ class RequestHandler {
     this.#pending += 1;
     this.#resultOf(kind, data).then(
       ({ index, result }) => this.#send({ id, index, result }),
-      (error: unknown) => this.#send({ id, error: toShoalError(error) }),
+      (error: unknown) => this.#send({ id, error: asShoalError(error) }),
     );
   }
 

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
-import { SimulatedEngine } from '../../../agent/engine/simulated/simulated-engine.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { engineCompliance } from './compliance.ts';
+import { ControlledEngine } from './controlled-engine.ts';
 
 describe('engine: simulated', () => {
   engineCompliance(async () => {
     const clock = new VirtualClock();
-    const engine = new SimulatedEngine({
+    const engine = new ControlledEngine({
       clock,
       random: seededRandom(7),
       pullMs: [10, 50],
@@ -29,7 +29,7 @@ describe('engine: simulated', () => {
 
   it('does not answer while it is down, and has killed its containers when it is back', async () => {
     const clock = new VirtualClock();
-    const engine = new SimulatedEngine({ clock, random: seededRandom(7) });
+    const engine = new ControlledEngine({ clock, random: seededRandom(7) });
     const kinds: string[] = [];
     engine.watch((event) => kinds.push(event.kind), new AbortController().signal);
     const { id } = await clock.runFor(
@@ -46,7 +46,7 @@ describe('engine: simulated', () => {
 
   it('sends no further events of a container that has vanished', async () => {
     const clock = new VirtualClock();
-    const engine = new SimulatedEngine({ clock, random: seededRandom(7) });
+    const engine = new ControlledEngine({ clock, random: seededRandom(7) });
     const labels = { 'shoal.simulated.health': 'healthy' };
     const { id } = await clock.runFor(
       engine.create({ name: 'one', labels, image: 'web:1', config: {} }),
@@ -64,11 +64,11 @@ describe('engine: simulated', () => {
     const remember = (text: string): void => {
       memory = text;
     };
-    const engine = new SimulatedEngine({ clock, random: seededRandom(7), remember });
+    const engine = new ControlledEngine({ clock, random: seededRandom(7), remember });
     const request = { name: 'one', labels: { a: 'b' }, image: 'web:1', config: {} };
     const { id } = await clock.runFor(engine.create(request), 1_000);
     await clock.runFor(engine.start(id), 1_000);
-    const next = new SimulatedEngine({ clock, random: seededRandom(8), from: memory });
+    const next = new ControlledEngine({ clock, random: seededRandom(8), from: memory });
     assert.deepEqual(await next.list({ a: 'b' }), await engine.list({ a: 'b' }));
     assert.equal((await next.inspect(id)).phase, 'running');
   });

@@ -3,20 +3,20 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { nodeIdLabel } from '../../../agent/engine/container-spec.ts';
-import { SimulatedEngine } from '../../../agent/engine/simulated/simulated-engine.ts';
 import { removeStaleContainers } from '../../../cli/daemon/stale-containers.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
+import { ControlledEngine } from '../../agent/engine/controlled-engine.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 
 describe('cli: stale containers', () => {
   let runDir: string;
   const clock = new VirtualClock();
-  let engine: SimulatedEngine;
+  let engine: ControlledEngine;
 
   beforeEach(async () => {
     runDir = join(mkdtempSync(join(tmpdir(), 'shoal-former-')), 'run');
-    engine = new SimulatedEngine({ clock, random: seededRandom(3) });
+    engine = new ControlledEngine({ clock, random: seededRandom(3) });
     for (const [name, node] of Object.entries({ a: 'before', b: 'now', c: 'neighbour' })) {
       const request = { name, labels: { [nodeIdLabel]: node }, image: 'web:1', config: {} };
       await clock.runFor(engine.create(request), 1_000);

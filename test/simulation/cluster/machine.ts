@@ -4,10 +4,7 @@
  */
 import { Agent } from '../../../agent/agent.ts';
 import type { ContainerRequest } from '../../../agent/engine/engine.ts';
-import {
-  SimulatedEngine,
-  type SimulatedEngineOptions,
-} from '../../../agent/engine/simulated/simulated-engine.ts';
+import type { SimulatedEngineOptions } from '../../../agent/engine/simulated/simulated-engine.ts';
 import type { HeldIdentity } from '../../../agent/identity/identity-options.ts';
 import { AgentIdentity } from '../../../agent/identity/node-identity.ts';
 import { Manager } from '../../../manager/manager.ts';
@@ -20,6 +17,7 @@ import { isInTime } from '../../../proto/pki/certificate.ts';
 import type { NodeIdentity } from '../../../proto/rpc/grpc.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
+import { ControlledEngine } from '../../agent/engine/controlled-engine.ts';
 import { MemoryTaskFiles, MemoryTaskStore } from '../../agent/memory-stores.ts';
 import { testKeys } from '../../manager/raft/log-fixture.ts';
 import { SimulatedDisk } from '../effects/disk.ts';
@@ -40,7 +38,7 @@ interface RunningAgent extends Endpoint {
 const mostEntryMs = 300;
 
 /** An engine that reports when a container is created and when it is started. */
-class WatchedEngine extends SimulatedEngine {
+class WatchedEngine extends ControlledEngine {
   readonly #onCreate: (request: ContainerRequest, id: string) => void;
   readonly #onStart: (id: string) => void;
 

@@ -4,7 +4,6 @@
  */
 import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
 import type { ContainerRequest } from '../../../agent/engine/engine.ts';
-import type { SimulatedEngine } from '../../../agent/engine/simulated/simulated-engine.ts';
 import { vxlanIdsOf } from '../../../manager/allocator/ipam.ts';
 import {
   type ApplyResult,
@@ -21,6 +20,7 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Network, Service, Task } from '../../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal } from '../../../proto/objects/task-state.ts';
 import { isolationLimitMs } from '../../../proto/options/isolation.ts';
+import type { ControlledEngine } from '../../agent/engine/controlled-engine.ts';
 import { digestOf, writtenAnew } from '../../manager/store/snapshot-contents.ts';
 import type { StoreObserver } from '../cluster/watched-store.ts';
 import type { Trace } from '../effects/trace.ts';
@@ -114,7 +114,7 @@ function withoutAllocated(change: Change): Change {
 export interface EngineHost {
   readonly name: string;
   readonly nodeId: NodeId;
-  readonly engine: SimulatedEngine;
+  readonly engine: ControlledEngine;
 }
 
 /** The checks of jobs, schedules and scaling; see kinds/kinds.ts. */

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import pLimit from 'p-limit';
 import type { EngineNetworkRequest } from '../../../../agent/engine/engine.ts';
-import { SimulatedEngine } from '../../../../agent/engine/simulated/simulated-engine.ts';
 import { statusOfWire, type WireNetwork, type WireTask } from '../../../../agent/message-conversion.ts';
 import {
   attachedNetwork,
@@ -19,6 +18,7 @@ import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { silentLog } from '../../../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../../../simulation/effects/clock.ts';
 import { seededRandom } from '../../../simulation/effects/random.ts';
+import { ControlledEngine } from '../../engine/controlled-engine.ts';
 import { MemoryTaskFiles } from '../../memory-stores.ts';
 import { nodeId, startNode, wireTask } from '../../node.ts';
 
@@ -106,7 +106,7 @@ describe('network plan', () => {
 describe('networks', () => {
   const make = () => {
     const clock = new VirtualClock();
-    const engine = new SimulatedEngine({ clock, random: seededRandom(1) });
+    const engine = new ControlledEngine({ clock, random: seededRandom(1) });
     return { clock, engine, networks: new TaskNetworks(engine, clock, silentLog) };
   };
 
@@ -156,7 +156,7 @@ describe('networks', () => {
       [0, 'failed'],
     ] as const) {
       const clock = new VirtualClock();
-      const engine = new SimulatedEngine({
+      const engine = new ControlledEngine({
         clock,
         random: seededRandom(3),
         startMs: [5, 20],
@@ -191,7 +191,7 @@ describe('networks', () => {
 
 function driverOf(
   task: WireTask,
-  engine: SimulatedEngine,
+  engine: ControlledEngine,
   clock: VirtualClock,
   networks: TaskNetworks,
 ): TaskController {
@@ -218,7 +218,7 @@ describe('a task that is stopped', () => {
 
   async function stopped(health: 'healthy' | 'unhealthy' | 'none', stop: (driver: TaskController) => void) {
     const clock = new VirtualClock();
-    const engine = new SimulatedEngine({ clock, random: seededRandom(3), startMs: [5, 20], pullMs: [1, 5] });
+    const engine = new ControlledEngine({ clock, random: seededRandom(3), startMs: [5, 20], pullMs: [1, 5] });
     const done: string[] = [];
     const end = engine.stop.bind(engine);
     engine.stop = (id, graceMs) => {
@@ -287,7 +287,7 @@ describe('an overlay on an engine', () => {
       ['networks have overlapping IPv4', 'shoal9', undefined],
     ] as const) {
       const clock = new VirtualClock();
-      const engine = new SimulatedEngine({ clock, random: seededRandom(1) });
+      const engine = new ControlledEngine({ clock, random: seededRandom(1) });
       const networks = new TaskNetworks(engine, clock, silentLog);
       await clock.runFor(
         networks.ensureOverlay({ ...overlay, id: 'net2'.padEnd(25, '0'), name: 'back', vxlanId: 9 }),
@@ -313,7 +313,7 @@ describe('an overlay on an engine', () => {
 
     function onEngine(usesNftables: boolean) {
       const clock = new VirtualClock();
-      const engine = new SimulatedEngine({ clock, random: seededRandom(1) });
+      const engine = new ControlledEngine({ clock, random: seededRandom(1) });
       const describe = engine.describe.bind(engine);
       const requests: EngineNetworkRequest[] = [];
       const ensure = engine.ensureNetwork.bind(engine);

@@ -1,0 +1,61 @@
+/** A simulated engine whose containers a test can inspect and end, and which it can stop and start. */
+import type { ContainerRequest, ContainerState } from '../../../agent/engine/engine.ts';
+import { SimulatedEngine } from '../../../agent/engine/simulated/simulated-engine.ts';
+
+export class ControlledEngine extends SimulatedEngine {
+  /** The container's main process ends with `exitCode`. */
+  exit(containerId: string, exitCode: number): void {
+    this.end(this.container(containerId), exitCode);
+  }
+
+  /** The kernel kills the container because it is out of memory. */
+  runOutOfMemory(containerId: string): void {
+    const container = this.container(containerId);
+    container.state = { ...container.state, oomKilled: true };
+    this.emit({ kind: 'container', containerId: container.state.id, action: 'oom' });
+    this.end(container, 137);
+  }
+
+  /** The container writes a line. */
+  write(containerId: string, text: string, stream: 'stdout' | 'stderr' = 'stdout'): void {
+    this.container(containerId).lines.push({
+      stream,
+      timestamp: new Date(this.clock.now()).toISOString(),
+      data: new TextEncoder().encode(`${text}\n`),
+    });
+    this.readers.notify();
+  }
+
+  /** The engine stops answering. */
+  crash(reason = 'the simulated engine was stopped'): void {
+    this.crashReason = reason;
+    this.crashes += 1;
+    for (const watcher of [...this.watchers]) watcher({ kind: 'engine-lost', reason });
+  }
+
+  /**
+   * Answers again; without `containersSurvive` all containers were killed in the meantime, without an event.
+   */
+  recover(options: { containersSurvive: boolean }): void {
+    if (!options.containersSurvive) {
+      for (const container of this.containers.values()) {
+        if (container.state.phase !== 'running') continue;
+        container.run += 1;
+        container.state = { ...container.state, phase: 'exited', pid: 0, exitCode: 137 };
+      }
+    }
+    this.crashReason = undefined;
+    this.emit({ kind: 'engine-back' });
+    this.readers.notify();
+  }
+
+  /** The requests of all existing containers by container id. */
+  requests(): ReadonlyMap<string, ContainerRequest> {
+    return new Map([...this.containers].map(([id, { request }]) => [id, request]));
+  }
+
+  /** The states of all containers, even while the engine does not answer. */
+  states(): readonly ContainerState[] {
+    return [...this.containers.values()].map(({ state }) => state);
+  }
+}
