@@ -277,6 +277,24 @@ describe('tidy', () => {
     assert.deepEqual(wrong, ['manager/api/http/response-stream.ts']);
   });
 
+  it("has one engine client, one parser of IPv6 addresses and one codec for Docker's streams", () => {
+    const owners = [
+      [
+        /\bhttp\.request\(/,
+        /^(proto\/engine\/engine-client|manager\/api\/engine\/engine-proxy|cli\/.*)\.ts$/,
+      ],
+      [/split\('::'\)/, /^proto\/syntax\/ip-address\.ts$/],
+      [/(readUInt32BE\(|writeUInt32BE\(.*, )4\)/, /^proto\/engine\/stream-frames\.ts$/],
+    ] as const;
+    const wrong = sources.filter((file) =>
+      owners.some(([use, owner]) => use.test(code(file)) && !owner.test(file.path)),
+    );
+    assert.deepEqual(
+      wrong.map((file) => file.path),
+      [],
+    );
+  });
+
   it('no file is dead: each is imported, a test, or a program', () => {
     const imported = new Set(files.flatMap((file) => file.imports));
     const programs =
