@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
-import type { Info, ListedNode } from '../../proto/api/docker.ts';
+import type { Info, ListedNode, NetworkResource } from '../../proto/api/docker.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import type { Service } from '../../proto/objects/objects.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
@@ -12,7 +12,7 @@ import type { Context } from '../client/command-context.ts';
 import type { ExaminedUser, Finding } from '../diagnosis/finding.ts';
 import { examine, uncheckedNote } from '../diagnosis/findings.ts';
 import { machineFindings, ownAddressFindings } from '../diagnosis/machine-findings.ts';
-import { type ExaminedNetwork, subnetFindings } from '../diagnosis/subnet-findings.ts';
+import { subnetFindings } from '../diagnosis/subnet-findings.ts';
 import { parseChoice } from '../flags/value-parsers.ts';
 import { print, printExact, printNote } from '../output/output.ts';
 
@@ -66,7 +66,7 @@ async function clusterReportOf(client: ApiClient, asked: Promise<Info | undefine
     client.get<HostChecks>('/swarm/checks').catch(messageOf),
     // Only admins may list them.
     client.get<ExaminedUser[]>('/users').catch(() => []),
-    client.get<ExaminedNetwork[]>('/networks'),
+    client.get<NetworkResource[]>('/networks'),
     asked,
   ]);
   const counted = ({ length }: unknown[], noun: string) => `${length} ${noun}${length === 1 ? '' : 's'}`;

@@ -1,5 +1,7 @@
 /** shoal network: networks of the cluster and of the engine, their endpoints, and traces of connections. */
+
 import { type Command, Option } from 'commander';
+import type { NetworkResource } from '../../proto/api/docker.ts';
 import type { NetworkTrace, TraceStep } from '../../proto/api/network-trace.ts';
 import type { NetworkDifference, NetworkEndpoints } from '../../proto/api/networks.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
@@ -21,18 +23,6 @@ import {
 import { naturalOrder } from '../output/value-text.ts';
 import { refuseFlags } from '../usage-error.ts';
 import { addRemove } from './secret-config.ts';
-
-interface NetworkResource {
-  Id: string;
-  Name: string;
-  Driver: string;
-  Scope: string;
-  Created: string;
-  EnableIPv4?: boolean;
-  EnableIPv6: boolean;
-  Internal: boolean;
-  Labels: Record<string, string> | null;
-}
 
 interface NetworkFlags {
   driver: string;
@@ -102,7 +92,7 @@ function networkColumns(hasFullIds: boolean): Column<NetworkResource>[] {
     hidden('IPV6', 'IPv6', (row) => String(row.EnableIPv6)),
     hidden('INTERNAL', 'Internal', (row) => String(row.Internal)),
     hidden('CREATED AT', 'CreatedAt', (row) => String(typed('time', row.Created))),
-    labelsColumn((row) => row.Labels),
+    labelsColumn((row) => row.Labels ?? null),
   ];
 }
 
@@ -135,12 +125,7 @@ function networkBody(name: string, flags: NetworkFlags) {
   };
 }
 
-type InspectedNetwork = NetworkResource & {
-  readonly Attachable: boolean;
-  readonly Ingress: boolean;
-  readonly IPAM: { readonly Config: readonly { readonly Subnet?: string }[] | null };
-  readonly Options: Record<string, string> | null;
-} & Partial<NetworkEndpoints>;
+type InspectedNetwork = NetworkResource & Partial<NetworkEndpoints>;
 
 function addNetworkInspect(network: Command, context: Context): void {
   const command = network
@@ -215,7 +200,7 @@ function whereHeld({
 function prettyNetwork(network: InspectedNetwork): string {
   const { Nodes, Services = [], Endpoints = [], Options, Labels } = network;
   const words = (['Internal', 'Attachable', 'Ingress'] as const).filter((word) => network[word]);
-  const subnets = (network.IPAM.Config ?? []).flatMap(({ Subnet }) => Subnet ?? []);
+  const subnets = (network.IPAM?.Config ?? []).flatMap(({ Subnet }) => Subnet ?? []);
   const table = <T>(rows: readonly T[], columns: readonly Column<T>[]): string[] =>
     rows.length === 0 ? [] : [renderList(rows, columns, () => '', {}).replace(/^/gm, ' ')];
   return [

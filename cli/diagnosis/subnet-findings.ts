@@ -1,24 +1,14 @@
 /** Finds networks whose subnets overlap the addresses, routes or resolvers of nodes. Pure. */
 
-import type { ListedNode } from '../../proto/api/docker.ts';
+import type { ListedNode, NetworkResource } from '../../proto/api/docker.ts';
 import { overlapWithHost, subnetRemedy } from '../../proto/networks/host-overlap.ts';
 import { nodeName } from '../../proto/objects/node.ts';
-import type { IPAMConfig } from '../../proto/objects/objects.ts';
 import { formatSubnet, subnetsOf } from '../../proto/syntax/ip-address.ts';
 import { type Finding, someOf } from './finding.ts';
 
-/** A network as the API lists it. */
-export interface ExaminedNetwork {
-  readonly Id: string;
-  readonly Name: string;
-  readonly Scope: string;
-  readonly Ingress?: boolean;
-  readonly IPAM?: { readonly Config?: readonly IPAMConfig[] | null };
-}
-
 export function subnetFindings(
   nodes: readonly ListedNode[],
-  networks: readonly ExaminedNetwork[],
+  networks: readonly NetworkResource[],
 ): Finding[] {
   return networks
     .filter(({ Scope }) => Scope === 'swarm')

@@ -1,13 +1,13 @@
 /** shoal import: creates the objects of a running Docker Swarm in this cluster, and lists those that it can't import. */
 import { readFileSync } from 'node:fs';
 import type { Command } from 'commander';
-import type { ImportSummary } from '../../proto/api/stacks.ts';
+import type { ImportBody, ImportSummary } from '../../proto/api/stacks.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { type Context, collect } from '../client/command-context.ts';
 import { print } from '../output/output.ts';
 import { UsageError } from '../usage-error.ts';
-import { type ImportBody, importOf, sharedSubnets, type Untaken } from './import-plan.ts';
+import { importOf, sharedSubnets, type Untaken } from './import-plan.ts';
 import { parseSource, readSwarm } from './swarm-reader.ts';
 
 interface ImportFlags {

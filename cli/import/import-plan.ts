@@ -4,8 +4,10 @@
  * decides about objects that exist already.
  */
 
+import type { NetworkResource } from '../../proto/api/docker.ts';
+import type { ImportBody } from '../../proto/api/stacks.ts';
 import { defaultPool, preferredRange } from '../../proto/networks/default-pool.ts';
-import type { Labels } from '../../proto/objects/objects.ts';
+import type { IPAMConfig, Labels } from '../../proto/objects/objects.ts';
 import { overlaps, parseSubnet, subnetsOf } from '../../proto/syntax/ip-address.ts';
 
 /** An object of Docker's API, with the fields that are used here. */
@@ -35,20 +37,6 @@ export interface SourceService extends Named {
   readonly Networks?: readonly (Json & { readonly Target: string })[] | null;
 }
 
-export interface SourceNetwork {
-  readonly Id: string;
-  readonly Name: string;
-  readonly Driver: string;
-  readonly Scope: string;
-  readonly Labels?: Labels | null;
-  readonly Options?: Readonly<Record<string, string>> | null;
-  readonly Attachable?: boolean;
-  readonly Internal?: boolean;
-  readonly Ingress?: boolean;
-  readonly EnableIPv6?: boolean;
-  readonly IPAM?: { readonly Config?: readonly Readonly<Record<string, string>>[] | null };
-}
-
 export interface SourceNode {
   readonly Spec: { readonly Labels?: Labels | null };
   readonly Description: { readonly Hostname: string };
@@ -57,7 +45,7 @@ export interface SourceNode {
 /** Everything that was read. */
 export interface SourceSwarm {
   readonly clusterId: string;
-  readonly networks: readonly SourceNetwork[];
+  readonly networks: readonly NetworkResource[];
   readonly configs: readonly Answer<Named>[];
   readonly secrets: readonly Answer<Named & { readonly Driver?: { readonly Name: string } | null }>[];
   readonly services: readonly Answer<SourceService>[];
@@ -81,15 +69,6 @@ export interface Untaken {
   readonly why: string;
 }
 
-export interface ImportBody {
-  readonly Origin: string;
-  readonly Networks: readonly Json[];
-  readonly Configs: readonly Json[];
-  readonly Secrets: readonly Json[];
-  readonly Services: readonly Json[];
-  readonly NodeLabels: Readonly<Record<string, Labels>>;
-}
-
 const vxlanIds = 'com.docker.network.driver.overlay.vxlanid_list';
 const engineNetworks = new Set(['host', 'none', 'bridge']);
 
@@ -97,10 +76,10 @@ const engineNetworks = new Set(['host', 'none', 'bridge']);
 export function importOf(
   source: SourceSwarm,
   choices: ImportChoices,
-): { readonly body: ImportBody; readonly untaken: readonly Untaken[] } {
+): { readonly body: ImportBody<Json>; readonly untaken: readonly Untaken[] } {
   const untaken: Untaken[] = [];
   const networkNames = new Map(source.networks.map(({ Id, Name }) => [Id, Name]));
-  const body: ImportBody = {
+  const body: ImportBody<Json> = {
     Origin: `the Docker Swarm ${source.clusterId}`,
     Networks: source.networks.flatMap((network) => networkOf(network, choices, untaken)),
     Configs: source.configs.map(({ Spec }) => labelled(Spec)),
@@ -126,7 +105,7 @@ function labelled<T extends Named>(spec: T): T & { readonly Labels: Labels } {
   return { ...spec, Labels: spec.Labels ?? {} };
 }
 
-function networkOf(network: SourceNetwork, { keepSubnets }: ImportChoices, untaken: Untaken[]): Json[] {
+function networkOf(network: NetworkResource, { keepSubnets }: ImportChoices, untaken: Untaken[]): Json[] {
   // Every cluster has its own ingress network, and every node the engine's networks.
   if (network.Ingress || network.Scope !== 'swarm' || engineNetworks.has(network.Name)) return [];
   if (network.Driver !== 'overlay') {
@@ -155,7 +134,7 @@ function networkOf(network: SourceNetwork, { keepSubnets }: ImportChoices, untak
   ];
 }
 
-function subnetOf({ Subnet, Gateway, IPRange }: Readonly<Record<string, string>>): Json {
+function subnetOf({ Subnet, Gateway, IPRange }: IPAMConfig): Json {
   return { ...(Subnet ? { Subnet } : {}), ...(Gateway ? { Gateway } : {}), ...(IPRange ? { IPRange } : {}) };
 }
 

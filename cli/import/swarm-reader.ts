@@ -1,8 +1,10 @@
 /** Reads a running Docker Swarm through its API. In: the address of one of its managers. Out: the objects for an import. */
+
+import type { NetworkResource } from '../../proto/api/docker.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { ApiClient, type Host, parseHost } from '../client/api-client.ts';
 import { UsageError } from '../usage-error.ts';
-import type { SourceNetwork, SourceSwarm } from './import-plan.ts';
+import type { SourceSwarm } from './import-plan.ts';
 
 /** The address of an engine. Throws UsageError for anything but unix:// and tcp://. */
 export function parseSource(text: string, certPath: string | undefined): Host {
@@ -46,14 +48,14 @@ export async function readSwarm(host: Host): Promise<SourceSwarm> {
 }
 
 /** The swarm's networks, and those of the engine that services refer to by an id which the list leaves out. */
-async function networksOf(client: ApiClient, services: SourceSwarm['services']): Promise<SourceNetwork[]> {
-  const networks = (await client.get<SourceNetwork[] | null>('/networks')) ?? [];
+async function networksOf(client: ApiClient, services: SourceSwarm['services']): Promise<NetworkResource[]> {
+  const networks = (await client.get<NetworkResource[] | null>('/networks')) ?? [];
   const known = new Set(networks.map(({ Id }) => Id));
   const named = services.flatMap(({ Spec }) => Spec.TaskTemplate.Networks ?? Spec.Networks ?? []);
   const unknown = [...new Set(named.map(({ Target }) => Target))].filter((id) => !known.has(id));
   for (const id of unknown) {
     const found = await client
-      .get<SourceNetwork>(`/networks/${encodeURIComponent(id)}`, { scope: 'swarm' })
+      .get<NetworkResource>(`/networks/${encodeURIComponent(id)}`, { scope: 'swarm' })
       .catch(() => undefined);
     if (found) networks.push({ ...found, Id: id });
   }

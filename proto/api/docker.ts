@@ -1,5 +1,5 @@
 /** Docker's responses, as far as clients read them. */
-import type { Cluster, ClusterNode, NodeProblem } from '../objects/objects.ts';
+import type { Cluster, ClusterNode, IPAMConfig, Labels, NodeProblem } from '../objects/objects.ts';
 
 export interface Info {
   readonly Name: string;
@@ -39,4 +39,21 @@ export interface ServiceStatus {
   readonly RunningTasks: number;
   readonly DesiredTasks: number;
   readonly CompletedTasks: number;
+}
+
+export interface NetworkResource {
+  readonly Id: string;
+  readonly Name: string;
+  readonly Driver: string;
+  readonly Scope: string;
+  readonly Created?: string;
+  readonly Labels?: Labels | null;
+  readonly Options?: Labels | null;
+  readonly Attachable?: boolean;
+  readonly Internal?: boolean;
+  readonly Ingress?: boolean;
+  readonly EnableIPv4?: boolean;
+  readonly EnableIPv6?: boolean;
+  readonly IPAM?: { readonly Config?: readonly IPAMConfig[] | null };
+  readonly Containers?: Readonly<Record<string, unknown>> | null;
 }

@@ -1,5 +1,7 @@
 /** The requests and responses of /stacks and of imports. */
+
 import type { CompiledStack } from '../compose/compose.ts';
+import type { Labels } from '../objects/objects.ts';
 
 export type StackObjectKind = 'service' | 'network' | 'secret' | 'config';
 
@@ -59,4 +61,14 @@ export function deployBody(compiled: CompiledStack, prune: boolean) {
       Places: Object.fromEntries(compiled.places),
     },
   };
+}
+
+/** `Spec`: the type of the specs, which managers have yet to check. */
+export interface ImportBody<Spec = unknown> {
+  readonly Origin: string;
+  readonly Networks: readonly Spec[];
+  readonly Configs: readonly Spec[];
+  readonly Secrets: readonly Spec[];
+  readonly Services: readonly Spec[];
+  readonly NodeLabels: Readonly<Record<string, Labels>>;
 }

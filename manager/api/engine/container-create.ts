@@ -6,12 +6,12 @@
  */
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { NetworkResource } from '../../../proto/api/docker.ts';
 import type { EngineClient, EngineResponse } from '../../../proto/engine/engine-client.ts';
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
 import { asShoalError, isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { hostOf, isIpv6, macAddressOf } from '../../../proto/syntax/ip-address.ts';
 import type { ApiHost, ContainerNetwork } from '../api-host.ts';
-import type { EngineNetwork } from './engine-networks.ts';
 import { proxyRequest, refuseRequest } from './engine-proxy.ts';
 
 /** More than any container's configuration needs. */
@@ -97,7 +97,7 @@ async function attachAll({
   attached,
 }: AttachAllRequest): Promise<void> {
   const answer = await engine.request({ method: 'GET', path: '/networks' });
-  const engineNetworks = answer.status === 200 ? (answer.json as EngineNetwork[]) : [];
+  const engineNetworks = answer.status === 200 ? (answer.json as NetworkResource[]) : [];
   for (const name of requested) {
     const found = engineNetworks.find(({ Id, Name }) => Name === name || Id === name);
     const clusterId = found?.Labels?.[networkIdLabel];

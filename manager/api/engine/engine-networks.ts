@@ -3,7 +3,9 @@
  * requests about one of them. A network of the cluster that has tasks on this node also exists in the engine, with
  * the cluster's id in the label networkIdLabel. Clients see the two as one network, so this file tells them apart.
  */
+
 import type { Request, Response } from 'express';
+import type { NetworkResource } from '../../../proto/api/docker.ts';
 import { type EngineClient, type EngineResponse, engineError } from '../../../proto/engine/engine-client.ts';
 import { networkIdLabel } from '../../../proto/objects/objects.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
@@ -11,23 +13,13 @@ import type { Membership } from '../api-host.ts';
 import { localNetwork, predefinedNetworks } from '../http/object-responses.ts';
 import { requestedVersion, textBody } from '../http/request.ts';
 
-/** A network in the engine's response, with the fields that are used here. */
-export interface EngineNetwork {
-  readonly Id: string;
-  readonly Name: string;
-  readonly Driver: string;
-  readonly Scope: string;
-  readonly Labels?: Readonly<Record<string, string>> | null;
-  readonly Containers?: Readonly<Record<string, unknown>> | null;
-}
-
 /** The id of the cluster's network that an engine's network implements; undefined for the engine's own networks. */
-export function clusterNetworkId(network: EngineNetwork): string | undefined {
+export function clusterNetworkId(network: NetworkResource): string | undefined {
   return network.Labels?.[networkIdLabel];
 }
 
 /** The name by which clients know an engine's network. Agents add the id to `ingress`, which a Docker Swarm needs. */
-export function shownName(network: EngineNetwork): string {
+export function shownName(network: NetworkResource): string {
   return network.Name === `ingress.${clusterNetworkId(network)?.slice(0, 12)}` ? 'ingress' : network.Name;
 }
 
@@ -57,7 +49,7 @@ export async function engineNetworks(
   engine: EngineClient,
   request: Request,
   filters: string,
-): Promise<readonly EngineNetwork[]> {
+): Promise<readonly NetworkResource[]> {
   const query = filters === '' ? '' : `?filters=${encodeURIComponent(filters)}`;
   let engineResponse: EngineResponse;
   try {
@@ -65,11 +57,11 @@ export async function engineNetworks(
   } catch (error) {
     if (!isShoalError(error)) throw error;
     return predefinedNetworks.map(
-      ({ name, driver }) => localNetwork(name, driver) as unknown as EngineNetwork,
+      ({ name, driver }) => localNetwork(name, driver) as unknown as NetworkResource,
     );
   }
   if (engineResponse.status !== 200) throw engineError(engineResponse);
-  return engineResponse.json as EngineNetwork[];
+  return engineResponse.json as NetworkResource[];
 }
 
 /**
@@ -77,10 +69,10 @@ export async function engineNetworks(
  * and without the details of the engine's network.
  */
 export function clusterNetworkResponse(
-  network: EngineNetwork,
+  network: NetworkResource,
   id: string,
   membership: Membership,
-): EngineNetwork & Record<string, unknown> {
+): NetworkResource & Record<string, unknown> {
   const { [networkIdLabel]: _clusterId, ...Labels } = network.Labels ?? {};
   const Ingress = membership.kind === 'worker' && membership.ingressNetworkId === id;
   return {

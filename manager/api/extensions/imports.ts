@@ -1,8 +1,8 @@
 /** /swarm/import: creates the objects of another cluster here, in one log entry. Not part of Docker's API. */
+
 import { Router, raw } from 'express';
 import * as z from 'zod';
-import type { Refusal, StackObjectKind } from '../../../proto/api/stacks.ts';
-import type { Labels } from '../../../proto/objects/objects.ts';
+import type { ImportBody, Refusal, StackObjectKind } from '../../../proto/api/stacks.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { type ImportedObjects, planImport } from '../../stack/cluster-import.ts';
 import type { ApiHost } from '../api-host.ts';
@@ -24,15 +24,7 @@ const importRequest = z.strictObject({
   NodeLabels: z.record(z.string(), z.record(z.string(), z.string())),
 });
 
-interface ImportRequest {
-  readonly Origin: string;
-  readonly DryRun: boolean;
-  readonly Networks: readonly unknown[];
-  readonly Configs: readonly unknown[];
-  readonly Secrets: readonly unknown[];
-  readonly Services: readonly unknown[];
-  readonly NodeLabels: Readonly<Record<string, Labels>>;
-}
+type ImportRequest = ImportBody & { readonly DryRun: boolean };
 
 /** Must come before the middleware that limits and reads other requests' bodies. */
 export function importRoutes(host: ApiHost): Router {

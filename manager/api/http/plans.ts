@@ -9,6 +9,7 @@ import type { Change } from '../../model/change.ts';
 import { withVersions } from '../../model/services/config-secret-versions.ts';
 import { differencesOf } from '../../model/services/spec-diff.ts';
 import type { View } from '../../model/view.ts';
+import { withIds } from '../../stack/references.ts';
 import type { ManagedCluster } from '../api-host.ts';
 
 const versionLength = 16;
@@ -77,18 +78,6 @@ function withoutCredentials(spec: ServiceSpec): ServiceSpec {
 
 /** Ids of objects that the same entry creates are made anew each time. */
 function withoutIds(spec: ServiceSpec): ServiceSpec {
-  const { TaskTemplate } = spec;
-  const { Secrets, Configs } = TaskTemplate.ContainerSpec;
-  return {
-    ...spec,
-    TaskTemplate: {
-      ...TaskTemplate,
-      Networks: [],
-      ContainerSpec: {
-        ...TaskTemplate.ContainerSpec,
-        ...(Secrets ? { Secrets: Secrets.map((ref) => ({ ...ref, SecretID: '' as never })) } : {}),
-        ...(Configs ? { Configs: Configs.map((ref) => ({ ...ref, ConfigID: '' as never })) } : {}),
-      },
-    },
-  };
+  const blank = withIds(spec, () => '');
+  return { ...blank, TaskTemplate: { ...blank.TaskTemplate, Networks: [] } };
 }

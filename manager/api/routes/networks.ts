@@ -1,5 +1,6 @@
 /** /networks: the networks of the cluster and of this node's engine in one list. */
 import { type Request, type Response, Router } from 'express';
+import type { NetworkResource } from '../../../proto/api/docker.ts';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { NetworkId } from '../../../proto/objects/ids.ts';
@@ -14,7 +15,6 @@ import { attachOne, type EndpointConfig, endpointConfigFor } from '../engine/con
 import {
   clusterNetworkId,
   clusterNetworkResponse,
-  type EngineNetwork,
   engineNetworks,
   forwardRequest,
   sendEngineResponse,
@@ -88,7 +88,7 @@ async function listNetworks(host: ApiHost, engine: EngineClient, request: Reques
     clusterNetworks(host, request),
     engineNetworks(engine, request, query(request, 'filters')),
   ]);
-  const passes = (one: EngineNetwork): boolean =>
+  const passes = (one: NetworkResource): boolean =>
     matchesFilter(filters, 'name', one.Name) &&
     matchesFilter(filters, 'id', one.Id) &&
     matchesExactly(filters, 'driver', one.Driver) &&
@@ -104,7 +104,7 @@ async function listNetworks(host: ApiHost, engine: EngineClient, request: Reques
       (network) =>
         wantsUsed.length === 0 || wantsUsed.includes(networkUser(cluster.view, network) !== undefined),
     )
-    .map((network) => listedResponse(network) as unknown as EngineNetwork);
+    .map((network) => listedResponse(network) as unknown as NetworkResource);
   return [...ofCluster.filter(passes), ...own];
 }
 
@@ -118,7 +118,7 @@ async function implementedNetworks(
   host: ApiHost,
   engine: EngineClient,
   request: Request,
-): Promise<EngineNetwork[]> {
+): Promise<NetworkResource[]> {
   const implemented = await engineNetworks(engine, request, JSON.stringify({ label: [networkIdLabel] }));
   return implemented.flatMap((one) => {
     const id = clusterNetworkId(one);
@@ -137,9 +137,9 @@ function isPredefined(name: string): boolean {
  * one on this node, if there is one. 'local-only': this node is no manager, and only its engine's network is known.
  */
 type Found =
-  | { readonly kind: 'cluster'; readonly network: Network; readonly local: EngineNetwork | undefined }
-  | { readonly kind: 'local-only'; readonly local: EngineNetwork; readonly id: string }
-  | { readonly kind: 'engine'; readonly network: EngineNetwork };
+  | { readonly kind: 'cluster'; readonly network: Network; readonly local: NetworkResource | undefined }
+  | { readonly kind: 'local-only'; readonly local: NetworkResource; readonly id: string }
+  | { readonly kind: 'engine'; readonly network: NetworkResource };
 
 interface Candidate {
   readonly id: string;
@@ -237,7 +237,7 @@ async function inspectNetwork(
 }
 
 /** The path of a network in the engine's API, with the client's query. */
-function enginePath(network: EngineNetwork, request: Request, rest = ''): string {
+function enginePath(network: NetworkResource, request: Request, rest = ''): string {
   const at = request.url.indexOf('?');
   return `/networks/${encodeURIComponent(network.Id)}${rest}${at < 0 ? '' : request.url.slice(at)}`;
 }
@@ -246,10 +246,10 @@ function enginePath(network: EngineNetwork, request: Request, rest = ''): string
 async function inspectLocal(
   engine: EngineClient,
   request: Request,
-  local: EngineNetwork,
-): Promise<EngineNetwork | undefined> {
+  local: NetworkResource,
+): Promise<NetworkResource | undefined> {
   const answer = await forwardRequest(engine, request, 'GET', `/networks/${encodeURIComponent(local.Id)}`);
-  return answer.status === 200 ? (answer.json as EngineNetwork) : undefined;
+  return answer.status === 200 ? (answer.json as NetworkResource) : undefined;
 }
 
 // ---------------------------------------------------------------- changes

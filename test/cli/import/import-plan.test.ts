@@ -1,14 +1,10 @@
 import assert from 'node:assert/strict';
 import { linesOf } from '../../../cli/import/import-command.ts';
-import {
-  importOf,
-  type SourceNetwork,
-  type SourceSwarm,
-  sharedSubnets,
-} from '../../../cli/import/import-plan.ts';
+import { importOf, type SourceSwarm, sharedSubnets } from '../../../cli/import/import-plan.ts';
 import { parseSource } from '../../../cli/import/swarm-reader.ts';
+import type { NetworkResource } from '../../../proto/api/docker.ts';
 
-const network = (Name: string, over: Partial<SourceNetwork> = {}): SourceNetwork => ({
+const network = (Name: string, over: Partial<NetworkResource> = {}): NetworkResource => ({
   Id: `id-${Name}`,
   Name,
   Driver: 'overlay',
