@@ -1,12 +1,11 @@
 /** shoal service logs: the output of a service's or a task's containers on all nodes. */
 import type { Command } from 'commander';
-import { errorCodeHeader, errorOfResponse } from '../../../proto/api/http-errors.ts';
 import { frames, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { parseTime } from '../../flags/value-parsers.ts';
-import { oneLine } from '../../output/output.ts';
+import { oneLine, printNote } from '../../output/output.ts';
 import type { ListedTask } from '../../output/task-table.ts';
 import { UsageError } from '../../usage-error.ts';
 
@@ -75,7 +74,8 @@ async function printLogs(name: string, flags: LogFlags, context: Context): Promi
     stdout.endLine();
     stderr.endLine();
   }
-  if (failure !== '') throw errorOfResponse(500, response.trailers[errorCodeHeader], failure);
+  // The exit code stays 0, unlike Docker's: scripts of earlier releases get the other nodes' logs while a node is down.
+  if (failure !== '') printNote(failure.trim());
 }
 
 /** A line, or a part of one: engines divide lines of more than 16 KiB. */
