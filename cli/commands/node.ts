@@ -313,7 +313,7 @@ function addRoles(node: Command, context: Context): void {
     },
   ] as const;
   for (const { verb, role, done, already } of roles) {
-    const command = node.command(verb).description(`make nodes ${role}s`).argument('<node...>');
+    const command = node.command(verb).description(`${verb} nodes to ${role}`).argument('<node...>');
     if (verb === 'promote') {
       command.option(
         '--demote <manager>',
