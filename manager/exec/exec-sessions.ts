@@ -61,6 +61,8 @@ interface Entry {
 export class ExecSessions implements TaskExec {
   readonly #options: ExecSessionsOptions;
   readonly #entries = new Map<string, Entry>();
+  /** Sessions that have ended keep only their result: an entry would keep the buffers of both its connections. */
+  readonly #ended = new Map<string, { readonly facts: ExecFacts; readonly timer: Timer }>();
 
   constructor(options: ExecSessionsOptions) {
     this.#options = options;
@@ -69,12 +71,13 @@ export class ExecSessions implements TaskExec {
   /** Ends every connection. */
   stop(): void {
     const error = new ShoalError('unavailable', 'this manager is stopping; the command keeps running');
-    for (const entry of [...this.#entries.values()]) this.#remove(entry, error);
+    for (const entry of [...this.#entries.values()]) this.#end(entry, error);
+    for (const id of this.#ended.keys()) this.#forget(id);
   }
 
   /** Whether the session belongs to this manager. */
   has(id: string): boolean {
-    return this.#entries.has(id);
+    return this.#entries.has(id) || this.#ended.has(id);
   }
 
   /**
@@ -107,10 +110,11 @@ export class ExecSessions implements TaskExec {
       await this.#options.dispatch(task.nodeId, entry.id);
       entry.containerId = await entry.made.promise;
     } catch (error) {
-      this.#remove(entry, error);
+      this.#end(entry, isShoalError(error) ? error : connectionLost(entry));
+      this.#forget(entry.id);
       throw error;
     }
-    this.#scheduleRemoval(entry);
+    if (entry.state !== 'over') this.#limitWaitForStart(entry);
     return entry.id;
   }
 
@@ -120,7 +124,7 @@ export class ExecSessions implements TaskExec {
    */
   async start(id: string, output: ExecOutput, options: { readonly detach: boolean }): Promise<ExecHandle> {
     const entry = this.#get(id);
-    if (entry.state !== 'made' || entry.agent === undefined)
+    if (entry?.state !== 'made' || entry.agent === undefined)
       throw new ShoalError('conflict', `exec ${id} has already been started`);
     entry.timer?.cancel();
     entry.state = 'started';
@@ -132,21 +136,23 @@ export class ExecSessions implements TaskExec {
       over: entry.over.promise,
       input: (bytes) => agent.send({ input: Buffer.from(bytes) }),
       endInput: () => void agent.send({ input_end: {} }).catch(() => undefined),
-      close: () => this.#clientDisconnected(entry),
+      close: () =>
+        this.#end(entry, new ShoalError('unavailable', 'the client disconnected'), entry.isRunning),
     };
   }
 
   /** Sets the size of a command's terminal, in characters. */
   async resize(id: string, height: number, width: number): Promise<void> {
     const entry = this.#get(id);
-    if (entry.state !== 'started' || entry.agent === undefined)
+    if (entry?.state !== 'started' || entry.agent === undefined)
       throw new ShoalError('conflict', `exec ${id} is not running`);
     await entry.agent.send({ size: { height, width } });
   }
 
   /** The state of a command. */
   inspect(id: string): ExecFacts {
-    const { task, command, containerId, isRunning, exitCode, problem } = this.#get(id);
+    const { task, command, containerId, isRunning, exitCode, problem } =
+      this.#get(id) ?? this.#ended.get(id)!.facts;
     return { task, command, containerId, isRunning, exitCode, problem };
   }
 
@@ -205,12 +211,12 @@ export class ExecSessions implements TaskExec {
     }
   }
 
-  /** Ends the session. Only the first call has an effect. */
-  #end(entry: Entry, error: ShoalError | undefined): void {
-    if (entry.state === 'over') return;
+  /** Ends the session. Only the first call has an effect. A command `keepsRunning` when only its client has left. */
+  #end(entry: Entry, error: ShoalError | undefined, keepsRunning = false): void {
+    if (!this.#entries.has(entry.id)) return;
     entry.state = 'over';
     if (error) {
-      entry.isRunning = false;
+      entry.isRunning = keepsRunning;
       entry.problem = error.message;
       entry.made.reject(error);
       entry.started.reject(error);
@@ -220,38 +226,33 @@ export class ExecSessions implements TaskExec {
     }
     entry.output?.end(error);
     entry.agent?.end();
-    // The session can be inspected for some time, but must not keep the buffers of its two connections.
-    entry.output = undefined;
-    entry.agent = undefined;
-    this.#scheduleRemoval(entry);
-  }
-
-  /** The client disconnected: the command keeps running. */
-  #clientDisconnected(entry: Entry): void {
-    if (entry.state === 'over') return;
-    const isRunning = entry.isRunning;
-    this.#end(entry, new ShoalError('unavailable', 'the client disconnected'));
-    entry.isRunning = isRunning;
-  }
-
-  #scheduleRemoval(entry: Entry): void {
     entry.timer?.cancel();
-    if (!this.#entries.has(entry.id)) return;
-    entry.timer = this.#options.clock.after(retentionMs, () =>
-      this.#remove(entry, new ShoalError('timeout', 'the command was not started in time')),
-    );
+    this.#keepResult(entry.id);
   }
 
-  #remove(entry: Entry, error: unknown): void {
-    this.#entries.delete(entry.id);
-    this.#end(entry, isShoalError(error) ? error : connectionLost(entry));
+  #keepResult(id: string): void {
+    const timer = this.#options.clock.after(retentionMs, () => this.#forget(id));
+    this.#ended.set(id, { facts: this.inspect(id), timer });
+    this.#entries.delete(id);
+  }
+
+  #limitWaitForStart(entry: Entry): void {
     entry.timer?.cancel();
+    entry.timer = this.#options.clock.after(retentionMs, () => {
+      this.#end(entry, new ShoalError('timeout', 'the command was not started in time'));
+      this.#forget(entry.id);
+    });
   }
 
-  #get(id: string): Entry {
-    const entry = this.#entries.get(id);
-    if (entry === undefined) throw new ShoalError('not-found', `No such exec instance: ${id}`);
-    return entry;
+  #forget(id: string): void {
+    this.#ended.get(id)?.timer.cancel();
+    this.#ended.delete(id);
+  }
+
+  /** Undefined when the session has ended. */
+  #get(id: string): Entry | undefined {
+    if (!this.has(id)) throw new ShoalError('not-found', `No such exec instance: ${id}`);
+    return this.#entries.get(id);
   }
 }
 
