@@ -13,6 +13,7 @@ import { recovery } from './raft/recovery.ts';
 import { agents } from './scale/agents.ts';
 import { idle } from './scale/idle.ts';
 import { scheduler } from './scheduler.ts';
+import { soak } from './soak/soak.ts';
 import { startup } from './startup.ts';
 
 export const benches: readonly Bench[] = [
@@ -30,4 +31,5 @@ export const benches: readonly Bench[] = [
   overload,
   agents,
   idle,
+  soak,
 ];

@@ -19,8 +19,8 @@ export class MeasuredDaemon {
     this.api = new ApiClient({ kind: 'unix', path: daemon.socket });
   }
 
-  static async start(name: string): Promise<MeasuredDaemon> {
-    return new MeasuredDaemon(await TestDaemon.start(name, ['--log-level', 'info'], {}, runDaemon));
+  static async start(name: string, env: Record<string, string> = {}): Promise<MeasuredDaemon> {
+    return new MeasuredDaemon(await TestDaemon.start(name, ['--log-level', 'info'], env, runDaemon));
   }
 
   /** Joins the cluster of `manager`, or creates one. Managers get no tasks. */
@@ -83,7 +83,7 @@ export async function percentOfCore(
 
 /** Calls `measure` with a new cluster, which is removed afterwards, also at a signal. Its first daemon leads. */
 export async function withDaemons<T>(
-  counts: { readonly managers: number; readonly workers: number },
+  cluster: { readonly managers: number; readonly workers: number; readonly env?: Record<string, string> },
   measure: (daemons: readonly MeasuredDaemon[]) => Promise<T>,
 ): Promise<T> {
   const daemons: MeasuredDaemon[] = [];
@@ -91,10 +91,10 @@ export async function withDaemons<T>(
   const interrupted = (): void => void remove().finally(() => process.exit(2));
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, interrupted);
   try {
-    for (let at = 0; at < counts.managers + counts.workers; at += 1) {
-      const role = at < counts.managers ? 'manager' : 'worker';
+    for (let at = 0; at < cluster.managers + cluster.workers; at += 1) {
+      const role = at < cluster.managers ? 'manager' : 'worker';
       const [first] = daemons;
-      const daemon = await MeasuredDaemon.start(`${role}${at}`);
+      const daemon = await MeasuredDaemon.start(`${role}${at}`, cluster.env);
       daemons.push(daemon);
       await daemon.enter(role, first);
     }
