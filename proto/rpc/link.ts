@@ -2,7 +2,7 @@
  * A link carries frames of bytes in both directions over a TLS connection of its own to the cluster's port.
  * Its application protocol (ALPN) distinguishes it from gRPC and contains the protocol's version. Managers
  * use links for their frequent messages, because a message on a gRPC stream costs several times as much
- * processor time.
+ * CPU time.
  *
  * In: frames, a connected socket. Out: frames in order, once each, until the link closes, and the reason. On
  * the wire a frame is its length (4 bytes, little-endian) and its bytes. An empty frame is a keepalive, which

@@ -4,7 +4,7 @@
  * Bytes survive a power cut once the promise of their write has resolved. Appends use a handle opened with O_DSYNC,
  * so write and flush are one call: inline while the disk is quick (flush-policy.ts), otherwise in the thread pool.
  *
- * The log's flushes don't use O_DIRECT, although they take a fifth less processor time with it: other flushes of
+ * The log's flushes don't use O_DIRECT, although they take a fifth less CPU time with it: other flushes of
  * the same file go through the page cache, and an old cached page could be written over acknowledged entries. It
  * would need every flush done that way.
  */
