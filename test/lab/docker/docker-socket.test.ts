@@ -165,6 +165,13 @@ describe('lab: tasks that mount the Docker socket', () => {
     assert.notEqual(next, container);
     assert.match(await runInContainer(lab.host(1), next, 'docker', 'service', 'ls'), /web/);
     await lab.host(1).shoal('service', 'rm', 'local');
+    // Until then its tasks use the relay, and the log of the next test would name this service too.
+    await waitFor('its containers to be removed', boundMs, async () => {
+      const left = await lab
+        .host(1)
+        .engine('ps', '-aq', '--filter', 'label=com.docker.swarm.service.name=local');
+      return left.stdout.trim() === '';
+    });
   });
 
   it('when the relay was killed, the log names the service, and a forced update gives it the socket again', async () => {
