@@ -282,6 +282,6 @@ function errorOf({ statusCode = 0, headers }: IncomingMessage, body: string): Sh
 }
 
 /** The daemon's messages quote commands of `docker`; the user of this program types `shoal`. */
-function withShoalCommands(message: string): string {
+export function withShoalCommands(message: string): string {
   return message.replace(/(?<=["'`])docker (?=(?:swarm|node|service|stack|info|secret|config)\b)/g, 'shoal ');
 }

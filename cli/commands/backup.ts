@@ -1,6 +1,7 @@
 /** shoal backup: saves the whole cluster in one encrypted file, verifies such files and restores them. */
 
 import { existsSync, readFileSync } from 'node:fs';
+import { dirname } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import type { Command } from 'commander';
 import type { ConsistencyReport } from '../../manager/backup-verification.ts';
@@ -55,6 +56,11 @@ function addCreate(backup: Command, context: Context): void {
       if (existsSync(file) && !flags.force) {
         throw new ShoalError('already-exists', `${file} already exists: choose another file, or add --force`);
       }
+      if (!existsSync(dirname(file)))
+        throw new ShoalError(
+          'not-found',
+          `the directory ${dirname(file)} does not exist: create it, or choose another file`,
+        );
       const client = context.client();
       const key = await keyForCreate(context, flags);
       const headers = key.isUnlockKey

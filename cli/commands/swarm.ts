@@ -95,7 +95,10 @@ function settingOptions(command: Command): Command {
   return command
     .option('--task-history-limit <count>', 'task history retention limit (default 5)')
     .option('--cert-expiry <duration>', 'validity period for node certificates (default 2160h)')
-    .option('--dispatcher-heartbeat <duration>', 'dispatcher heartbeat period')
+    .option(
+      '--dispatcher-heartbeat <duration>',
+      'time between heartbeats of nodes; a node is down after missing three (default 1s)',
+    )
     .option('--snapshot-interval <count>', 'number of log entries between Raft snapshots (default 10000)')
     .option('--max-snapshots <count>', 'number of additional Raft snapshots to retain');
 }

@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import type { Info } from '../../proto/api/docker.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
-import { clientApiVersion } from '../client/api-client.ts';
+import { clientApiVersion, withShoalCommands } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
 import { parseTemplate } from '../output/go-template.ts';
 import { typed } from '../output/go-value.ts';
@@ -46,7 +46,10 @@ export function addSystemCommands(program: Command, context: Context): void {
     .action(async (flags: Flags) => {
       const info = await context.client().get<Info>('/info');
       const ClientInfo = { Debug: false, ...clientVersion(), Plugins: [], Warnings: null };
-      printFormatted('Info', { ...info, ClientInfo }, flags, () => infoLines(info).join('\n'));
+      // Templates print exactly what docker prints, which lacks the feature version.
+      const { FeatureVersion: _version, ...Cluster } = info.Swarm.Cluster ?? {};
+      const Swarm = info.Swarm.Cluster ? { ...info.Swarm, Cluster } : info.Swarm;
+      printFormatted('Info', { ...info, Swarm, ClientInfo }, flags, () => infoLines(info).join('\n'));
       for (const warning of info.Warnings ?? []) printNote(`WARNING: ${warning}`);
     });
 }
@@ -118,7 +121,7 @@ function infoLines(info: Info): string[] {
     ...optional('HTTPS Proxy', info.HttpsProxy),
     ...optional('No Proxy', info.NoProxy),
     `Swarm: ${Swarm.LocalNodeState}`,
-    ...(Swarm.Error ? [` Error: ${Swarm.Error}`] : []),
+    ...(Swarm.Error ? [` Error: ${withShoalCommands(Swarm.Error)}`] : []),
     ...(Swarm.NodeID ? [` NodeID: ${Swarm.NodeID}`, ` Is Manager: ${isManager}`] : []),
     ...(Swarm.Cluster
       ? [` ClusterID: ${Swarm.Cluster.ID}`, ` Feature Version: ${Swarm.Cluster.FeatureVersion ?? 1}`]

@@ -4,6 +4,7 @@
  * In: options; requests to init, join, leave and unlock. Out: the ApiHost that the HTTP API uses. What runs while the
  * node is part of a cluster is in member/.
  */
+
 import { mkdirSync, rmSync } from 'node:fs';
 import type { Agent } from '../../agent/agent.ts';
 import type { HeldIdentity } from '../../agent/identity/identity-options.ts';
@@ -20,6 +21,8 @@ import type {
 } from '../../manager/api/api-host.ts';
 import type { Manager } from '../../manager/manager.ts';
 import type { Metrics } from '../../manager/metrics.ts';
+import { openDisk } from '../../manager/raft/log/file-disk.ts';
+import { keyFileState } from '../../manager/raft/log/key-file.ts';
 import type { ManagerServer } from '../../manager/server.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
@@ -33,6 +36,7 @@ import { bringBack, finishMoves, type LeftSwarm, removeExpired, setAside } from 
 import { type NodeSettings, namesAddress } from './directory/node-settings.ts';
 import {
   directoriesOf,
+  holdsLog,
   refuseNewerState,
   removeLog,
   requireNoLog,
@@ -119,7 +123,12 @@ export class Daemon implements ApiHost {
     try {
       await refuseNewerState(dataDir);
       await this.#addresses.load();
-      const held = await this.#identity.load();
+      const held = await this.#identity.load().catch(async (error) => {
+        // Otherwise a damaged key file would be found only when someone tries to unlock the manager.
+        if (isShoalError(error, 'locked') && holdsLog(dataDir))
+          await keyFileState(await openDisk(directoriesOf(dataDir).raft, this.clock));
+        throw error;
+      });
       if (held) await this.#resume();
       else requireNoLog(dataDir);
     } catch (error) {

@@ -117,7 +117,8 @@ function versionFindings(nodes: readonly ListedNode[]): Finding[] {
     {
       where: 'cluster',
       what: `nodes have different versions of Shoal: ${list}`,
-      remedy: 'finish the upgrade: install the newest version on all of them',
+      remedy:
+        'finish the upgrade: install the newest version on all of them. Create a backup first, because there is no way back after the last manager (docs/upgrade.md)',
     },
   ];
 }
@@ -148,7 +149,7 @@ function nodeFindings(node: ListedNode, isMeasured: boolean): Finding[] {
   if (ManagerStatus && ManagerStatus.Reachability !== 'reachable') {
     add(
       ManagerStatus.Problem ?? 'the other managers can’t reach it',
-      `allow 2377/tcp between managers, and see the log of shoald on ${nodeName(node)}`,
+      `run "shoal info" on ${nodeName(node)}, which may be stopped or locked, and allow 2377/tcp between managers`,
     );
   }
   if (ClockAheadMs !== undefined && !isMeasured) {

@@ -13,7 +13,7 @@ type Flags = { tail: string } & Partial<
 export function addAudit(program: Command, context: Context): void {
   program
     .command('audit')
-    .description('show the audit log: who changed what, and which requests were denied')
+    .description('show the audit log: who changed what, and which requests were refused')
     .option('--since <time>', 'show records since a timestamp or relative time (e.g. 2h)')
     .option('--until <time>', 'show records before a timestamp or relative time')
     .option('--user <name>', 'filter by user, e.g. ci or "uid 0"')

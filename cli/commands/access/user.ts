@@ -128,8 +128,13 @@ function createPrivateFile(path: string): void {
     writeFileSync(path, '', { flag: 'wx', mode: 0o600 });
   } catch (error) {
     const exists = (error as NodeJS.ErrnoException).code === 'EEXIST';
-    const reason = exists ? 'it already exists. Remove it, or choose another file' : messageOf(error);
-    throw new ShoalError('invalid-argument', `can't write ${path}: ${reason}`);
+    const reason = exists
+      ? 'it already exists. Remove it, or choose another file with --output'
+      : messageOf(error);
+    throw new ShoalError(
+      'invalid-argument',
+      `can't write ${path}: ${reason}. No certificate was issued or revoked`,
+    );
   }
 }
 

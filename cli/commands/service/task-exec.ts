@@ -28,10 +28,10 @@ export function addTaskExec(task: Command, context: Context): void {
     .command('exec')
     .description('execute a command in a running task on any node')
     .argument('<task>', 'task ID or name, such as web.3')
-    .argument('<command...>')
+    .argument('<command...>', 'the program and its arguments')
     .passThroughOptions()
     .option('-d, --detach', 'run the command in the background')
-    .option('--detach-keys <keys>', 'key sequence for detaching (default ctrl-p,ctrl-q)', '')
+    .option('--detach-keys <keys>', 'key sequence for detaching (default ctrl-p,ctrl-q)')
     .option(
       '-e, --env <variable>',
       'environment variable: NAME=VALUE, or NAME to take its value from this shell',

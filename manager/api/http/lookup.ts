@@ -41,6 +41,11 @@ export function lookupTask(view: View, input: string): ObjectOf['task'] {
   if (found.length === 0) {
     const named = taskByName(view, input);
     if (named) return named;
+    if (view.find('service', 'name', input).length > 0)
+      throw new ShoalError(
+        'not-found',
+        `task ${input} not found: ${input} is a service, and "docker service ps ${input}" lists its tasks`,
+      );
   }
   return lookup(view, 'task', input);
 }

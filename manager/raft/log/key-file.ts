@@ -129,7 +129,7 @@ async function readKeyFile(disk: Disk): Promise<KeyFile> {
 function damagedKeyFile(cause: unknown): ShoalError {
   return new ShoalError(
     'corrupted',
-    `${keyFileName} is missing or damaged, and without it this manager's log cannot be read. ${damageRecoverySteps}`,
+    `raft/${keyFileName} in the data directory is missing or damaged, and without it this manager's log cannot be read. ${damageRecoverySteps}`,
     { cause },
   );
 }

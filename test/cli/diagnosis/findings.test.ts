@@ -181,7 +181,7 @@ describe('shoal doctor', () => {
     const lost: Change = (one) => ({ ...one, ManagerStatus: { Reachability: 'unreachable', Addr: '' } });
     assert.match(
       told([...managers(2), node('m3', 'manager', lost)])[0]!,
-      /^m3: .*can’t reach it → allow 2377\/tcp/,
+      /^m3: .*can’t reach it → run "shoal info" on m3, .* locked, and allow 2377\/tcp/,
     );
     const paused = {
       Spec: { Name: 'web' },

@@ -197,6 +197,9 @@ describe('a data directory with a truncated file', function () {
     const unlockKey = clusterOf(daemon).store.cluster()!.Private.UnlockKey!;
     await hosts.stop(subject.port);
     assert.deepEqual(await truncateEach({ ...subject, open: (one) => one.unlock(unlockKey) }), ofManager);
+    await hosts.stop(subject.port);
+    writeFileSync(join(hosts.dataDir(subject.port), 'raft', 'data-keys'), '');
+    assert.match((await start(subject)) ?? 'it only waits to be unlocked', /raft\/data-keys .* damaged/);
   });
 
   it('of a swarm that a manager has left, when it returns', async () => {
