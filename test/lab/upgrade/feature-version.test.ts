@@ -224,6 +224,15 @@ describe('lab: the feature version, with daemons of the previous release', funct
     });
   }
 
+  it('lets a manager go back with the backup, by the steps of docs/upgrade.md', async () => {
+    await restart(m1, programs);
+    await m1.out('swarm', 'leave', '--force');
+    await restart(m1, previous);
+    const { status, stderr } = await backup(m1, 'restore', 'before');
+    assert.equal(status, 0, stderr);
+    assert.deepEqual(await contentsOf(m1), contentsBefore);
+  });
+
   it('tells the previous release that a newer backup needs a newer release', async () => {
     const { stderr } = await backup(worker, 'verify', 'after');
     assert.match(stderr, /the snapshot has format 3, .* run the version that wrote it, or a newer one/);
