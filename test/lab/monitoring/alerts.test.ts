@@ -50,7 +50,7 @@ const faults: Readonly<Record<string, Fault>> = {
     },
   },
   'a full table of connections': {
-    alerts: { ShoalConnectionsFull: /^The kernel of h4 / },
+    alerts: { ShoalConnectionsFull: /^The connection tracking table on h4 / },
     async cause() {
       // All namespaces have the same limit, but each counts its own connections. So the limit is reached, not lowered.
       await onWorker(`cd /proc/sys/net/netfilter
@@ -61,7 +61,7 @@ const faults: Readonly<Record<string, Fault>> = {
     },
   },
   'an nft that hangs': {
-    alerts: { ShoalNetworkBehind: /^The rules for networks on h4 are \d+ s old/ },
+    alerts: { ShoalNetworkBehind: /^The network rules on h4 are \d+ s out of date/ },
     async cause() {
       const { stdout: pid } = await onWorker(`grep -la '^nft.-i' /proc/[0-9]*/cmdline | cut -d/ -f3`);
       await onWorker(`kill -STOP ${pid}`);
@@ -71,8 +71,8 @@ const faults: Readonly<Record<string, Fault>> = {
   },
   'a manager that is killed': {
     alerts: {
-      ShoalDaemonDown: /^The daemon of h3 /,
-      ShoalManagerLost: /^1 of the managers /,
+      ShoalDaemonDown: /^The daemon on h3 /,
+      ShoalManagerLost: /^1 managers are unreachable/,
       ShoalNodeDown: /^1 nodes are down/,
     },
     async cause() {
