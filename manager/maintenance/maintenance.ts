@@ -104,7 +104,13 @@ export class Maintenance {
         `node ${node?.Description.Hostname || nodeId} is not ready, or runs a stock engine or an older shoald: remove images on its host`,
       );
     }
-    return (await this.#ask(nodeId, { prune_images: true }, pruneTimeoutMs)).removed_images ?? 0;
+    const watcher = this.#watchers.get(nodeId);
+    const prune = () => this.#ask(nodeId, { prune_images: true }, pruneTimeoutMs);
+    // A node reports that its disk is full, or no longer full, in a new session, which replaces its stream.
+    const response = await prune().catch((error) =>
+      this.#watchers.get(nodeId) === watcher ? Promise.reject(error) : prune(),
+    );
+    return response.removed_images ?? 0;
   }
 
   async #ask(nodeId: NodeId, request: HostRequest, timeoutMs = checkTimeoutMs): Promise<HostResponse> {

@@ -187,11 +187,13 @@ describe('lab: shoal doctor', function () {
     const needed = await addImage(h2, 0);
     await create(h1, 'by-id', '--replicas', '0', needed);
     await addImage(h2, 0, 'tagged:1');
-    await addImage(h2, 20);
+    const unused = await addImage(h2, 20);
     await h2.exec('fallocate', '-l', '67M', `${engineDirectory(h2)}/ballast`);
     await finds([/^h2: the disk of .*docker is \d\d % full.*shoal swarm update --cleanup-after/s]);
     const { stdout, stderr } = await h3.shoal('doctor', '--fix');
-    assert.match(stderr, /h2: unused untagged images removed: 1$/m);
+    // The count is 0 when the node reported its disk in a new session just after the removal, and was asked again.
+    assert.match(stderr, /h2: unused untagged images removed: [01]$/m);
+    await assert.rejects(h2.engine('image', 'inspect', unused), /No such image/);
     assert.match(stdout, /^nothing found on 3 nodes/);
     await h2.engine('image', 'inspect', needed, 'tagged:1');
   });

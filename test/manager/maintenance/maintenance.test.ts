@@ -60,6 +60,21 @@ describe('maintenance on the leader', () => {
     for (const { ID } of nodes) assert.equal(paths.filter(({ To }) => To === ID).length, 16);
   });
 
+  it('asks again for the removal of images when the node opens a new session meanwhile', async () => {
+    const { bed, nodes, maintenance } = await clusterOf(1);
+    const { ID } = nodes[0]!;
+    const first = maintenance.watch(ID, new TestSink());
+    const pruning = maintenance.pruneImages(ID);
+    first.close();
+    bed.clock.after(100, () => {
+      const second = maintenance.watch(ID, {
+        send: async ({ id }) => void (id && second.report({ id, removed_images: 3 })),
+        end: () => {},
+      });
+    });
+    assert.equal(await bed.clock.runFor(pruning, 20_000), 3);
+  });
+
   it('reports nodes that don’t answer, and no blocked ports because of them', async () => {
     const { bed, nodes, maintenance } = await clusterOf(3);
     const answering = maintenance.watch(nodes[0]!.ID, {
