@@ -17,7 +17,7 @@ export interface LabFile {
 /** By their path from `test`, without `.test.ts`. Files that are not named take `otherLabSeconds`. */
 export const labFiles: Readonly<Record<string, LabFile>> = {
   'conformance/clients/clients': { seconds: 66, feature: 'Docker’s API, by three clients' },
-  'lab/benches/tiny-benches': { seconds: 128 },
+  'lab/benches/tiny-benches': { seconds: 150 },
   'lab/comparison/comparison': { seconds: 116 },
   'lab/dashboard/dashboard': { seconds: 45, feature: 'the dashboard' },
   'lab/debian/debian-13': { seconds: 165, needsQuiet: true },
@@ -60,7 +60,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/nodes/membership': { seconds: 99 },
   'lab/nodes/recovery': { seconds: 47 },
   'lab/nodes/returning': { seconds: 37 },
-  'lab/upgrade/feature-version': { seconds: 70 },
+  'lab/upgrade/feature-version': { seconds: 94 },
   'lab/upgrade/rolling-upgrade': { seconds: 150 },
   'lab/packages/installations': { seconds: 192 },
   'lab/services/autoscale': { seconds: 118 },
