@@ -1,6 +1,8 @@
 /** Each fault is created, found by `shoal doctor`, and gone after its repair. The cluster grows from h1 to three managers. */
 import assert from 'node:assert/strict';
 import type { Finding } from '../../../cli/diagnosis/finding.ts';
+import { engineDiskLabel } from '../../../proto/objects/node-labels.ts';
+import { nodesSeenBy } from '../cluster.ts';
 import { library, ownClock } from '../fault-run/daemons.ts';
 import { Lab, type LabHost, labMissing, type Output, type ShoaldOptions, waitFor } from '../lab.ts';
 import { create, idle, waitForRunning } from '../requests.ts';
@@ -190,9 +192,13 @@ describe('lab: shoal doctor', function () {
     const unused = await addImage(h2, 20);
     await h2.exec('fallocate', '-l', '67M', `${engineDirectory(h2)}/ballast`);
     await finds([/^h2: the disk of .*docker is \d\d % full.*shoal swarm update --cleanup-after/s]);
+    // The node reports this in a new session, which would interrupt the removal and lose its count.
+    await waitFor('h2 to report its full disk', 60_000, async () => {
+      const node = (await nodesSeenBy(h3)).find(({ Description }) => Description.Hostname === 'h2');
+      return node?.Description.Engine.Labels[engineDiskLabel] !== undefined;
+    });
     const { stdout, stderr } = await h3.shoal('doctor', '--fix');
-    // The count is 0 when the node reported its disk in a new session just after the removal, and was asked again.
-    assert.match(stderr, /h2: unused untagged images removed: [01]$/m);
+    assert.match(stderr, /h2: unused untagged images removed: 1$/m);
     await assert.rejects(h2.engine('image', 'inspect', unused), /No such image/);
     assert.match(stdout, /^nothing found on 3 nodes/);
     await h2.engine('image', 'inspect', needed, 'tagged:1');
