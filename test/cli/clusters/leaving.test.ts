@@ -145,15 +145,15 @@ describe('a manager that leaves', function () {
       Buffer.concat([bytes.subarray(0, 7), Buffer.from('9'), bytes.subarray(8)]);
     const withFormat = (bytes: Buffer) =>
       Buffer.from(JSON.stringify({ ...JSON.parse(String(bytes)), format: 9 }));
-    const cases: [string, (bytes: Buffer) => Uint8Array][] = [
-      [segment, withDigit],
-      [snapshot, withDigit],
-      [join('raft', 'data-keys'), (bytes) => pack({ ...unpack(bytes), format: 9 })],
-      ['node.json', withFormat],
-      [join('agent', 'format.json'), withFormat],
+    const cases: [name: string, latest: number, newer: (bytes: Buffer) => Uint8Array][] = [
+      [segment, 1, withDigit],
+      [snapshot, 1, withDigit],
+      [join('raft', 'data-keys'), 2, (bytes) => pack({ ...unpack(bytes), format: 9 })],
+      ['node.json', 1, withFormat],
+      [join('agent', 'format.json'), 1, withFormat],
     ];
     let putBack = (): void => {};
-    for (const [name, newer] of cases) {
+    for (const [name, latest, newer] of cases) {
       let before = '';
       await restartWith(() => {
         putBack();
@@ -165,7 +165,7 @@ describe('a manager that leaves', function () {
       for (const command of ['node ls', 'swarm leave'])
         assert.match(
           await refused(...command.split(' ')),
-          /has format 9, and this shoald reads formats up to [12]:/,
+          new RegExp(`has format 9, and this shoald reads formats up to ${latest}:`),
         );
       assert.equal(fingerprint(manager.dataDir), before, name);
     }
