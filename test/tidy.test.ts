@@ -134,7 +134,7 @@ const pureFiles = [
   /\/maintenance\/(cleanup-rules|firewall-listings|needed-images|network-probe-plan|port-paths)\.ts$/,
   /^manager\/(raft\/core|model|orchestrator|scheduler|allocator|stack)\//,
   /^manager\/api\/access\/(route-rights|authentication|target-check|filtered-store)\.ts$/,
-  /^manager\/leader\/(wake-queue|clock-step-detector)\.ts$/,
+  /^manager\/leader\/(wake-queue|clock-step-detector|upgrade-step)\.ts$/,
   /^manager\/dispatcher\/(registration|endpoints\/endpoint-state|messages\/.*)\.ts$/,
   /^agent\/network\/(desired-state|reconcile-plan|dns\/(dns-zone|resolver-settings|direct-queries)|bridge\/udp-replies|overlay\/(vxlan-links|wireguard))\.ts$/,
   /^agent\/network\/nftables\/(ruleset|nft-objects|nft-syntax|conntrack-timeouts|iptables-rules)\.ts$/,
@@ -234,7 +234,9 @@ describe('tidy', () => {
       .filter((file) => isPure(file.path))
       .flatMap((file) => [
         ...file.packages
-          .filter((name) => name.startsWith('node:') && name !== 'node:path')
+          .filter((name) => name.startsWith('node:'))
+          // The paths in a compose file follow the rules of the client's system.
+          .filter((name) => !(name === 'node:path' && file.path === 'proto/compose/compose.ts'))
           .map((name) => `${file.path} imports ${name}`),
         ...(/\b(await|async)\b/.test(code(file)) ? [`${file.path} waits`] : []),
       ]);
