@@ -40,7 +40,7 @@ describe('client: a daemon on another machine, through ssh', () => {
         ['service update --replicas 2 web', /^web/],
         ['service ps web', /web\.2 +nginx/],
         [`stack deploy -c ${file} shop`, /Creating service shop_a/],
-        ['service logs web', /(?:)/],
+        ['service logs web', /^$/],
       ];
       for (const [words, output] of commands) {
         const { status, stdout, stderr, logins } = await loginsOf(standInHost, ...words.split(' '));
