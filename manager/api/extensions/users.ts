@@ -2,15 +2,15 @@
 
 import { type Request, Router } from 'express';
 import * as z from 'zod';
+import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { IssuedResponse, UserResponse } from '../../../proto/api/users.ts';
 import { checkStackName } from '../../../proto/compose/compose.ts';
 import { type Caller, hostGrants, sharedKinds, type User, userRoles } from '../../../proto/objects/access.ts';
 import type { Cluster } from '../../../proto/objects/objects.ts';
-import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { signUserCertificate } from '../../ca/user-certificates.ts';
 import { isGrant } from '../../model/access/grants.ts';
 import { changeOfUser, findUser, listUsers } from '../../model/access/users.ts';
-import type { Change } from '../../model/change.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
 import { clusterObject } from '../http/lookup.ts';
@@ -26,7 +26,6 @@ export interface TcpService {
 }
 
 const maxUsers = 10_000;
-const maximumAttempts = 5;
 const yearNs = 365 * 24 * 3600e9;
 
 const names = z.array(z.string().max(255)).max(100).default([]);
@@ -94,7 +93,10 @@ export function userRoutes(host: ApiHost, tcp: TcpService): Router {
     response.status(200).end();
   });
   routes.delete('/users/:name', async (request, response) => {
-    await commitChange(host, request, (view) => changeOfUser(view, userIn(view, request).Name, undefined));
+    await retryOnConflict(async () => {
+      const managed = await managedCluster(host, request);
+      await managed.propose([changeOfUser(managed.store, userIn(managed.store, request).Name, undefined)]);
+    });
     response.status(204).end();
   });
   return routes;
@@ -145,30 +147,13 @@ async function issue(
   };
 }
 
-async function saveUser(host: ApiHost, request: Request, userOf: (view: View) => User): Promise<User> {
-  let user: User | undefined;
-  await commitChange(host, request, (view) => {
-    user = userOf(view);
-    return changeOfUser(view, user.Name, user);
-  });
-  return user!;
-}
-
-/** Computes the change again when another one came first. */
-async function commitChange(
-  host: ApiHost,
-  request: Request,
-  changeOf: (view: View) => Change,
-): Promise<void> {
-  for (let attempt = 1; ; attempt += 1) {
+function saveUser(host: ApiHost, request: Request, userOf: (view: View) => User): Promise<User> {
+  return retryOnConflict(async () => {
     const managed = await managedCluster(host, request);
-    try {
-      await managed.propose([changeOf(managed.store)]);
-      return;
-    } catch (error) {
-      if (!isShoalError(error, 'out-of-sequence') || attempt === maximumAttempts) throw error;
-    }
-  }
+    const user = userOf(managed.store);
+    await managed.propose([changeOfUser(managed.store, user.Name, user)]);
+    return user;
+  });
 }
 
 function userIn(view: View, request: Request): User {
