@@ -4,9 +4,10 @@
  * In: an opened backup. Out: its contents and what is wrong with it. No disk, network or cluster is used.
  */
 
+import { retryOnConflict } from '../proto/api/conflict-retry.ts';
 import type { Backup } from '../proto/backup/backup-file.ts';
 import { messageOf } from '../proto/runtime/errors.ts';
-import { type Clock, delay, type Log, type Random } from '../proto/runtime/runtime.ts';
+import type { Clock, Log, Random } from '../proto/runtime/runtime.ts';
 import { type ConsistencyReport, checkConsistency } from './backup/consistency-check.ts';
 import { planRestore } from './backup/restore.ts';
 import { upgradeStep } from './leader/upgrade-step.ts';
@@ -82,12 +83,14 @@ async function restoreAndRestart(
     firstChanges: plan.changes,
     restored: plan.restored,
   });
-  await first.readBarrier();
-  // The state of an older release is migrated first.
-  while (failure === undefined && upgradeStep(first.store, first.raft.status()).length > 0)
-    await delay(clock, tickMs);
-  const before = contentOf(first.store);
-  await first.stop({ orderly: false });
+  let before: Record<string, string>;
+  try {
+    await first.readBarrier();
+    await retryOnConflict(() => migrate(first));
+    before = contentOf(first.store);
+  } finally {
+    await first.stop({ orderly: false });
+  }
   const again = await Manager.start({
     ...common,
     dataKeys: await openKeyFile(disk, plan.unlockKey),
@@ -101,6 +104,15 @@ async function restoreAndRestart(
   return different.length > 0
     ? `after a restart the restored manager has different objects: ${different.join(', ')}`
     : undefined;
+}
+
+/** Brings the state of an older release up to this one. The leader does so too, but only logs a refusal. */
+async function migrate(manager: Manager): Promise<void> {
+  for (;;) {
+    const changes = upgradeStep(manager.store, manager.raft.status());
+    if (changes.length === 0) return;
+    await manager.propose(changes);
+  }
 }
 
 /** Each kind's objects as text. Of nodes only the ids, because the leader updates their status. */

@@ -4,10 +4,11 @@ import { readFileSync } from 'node:fs';
 import { realClock, realRandom } from '../../cli/runtime.ts';
 import { verifyBackup } from '../../manager/backup-verification.ts';
 import { Manager } from '../../manager/manager.ts';
-import { newMeta } from '../../manager/model/change.ts';
+import { encodeEntry, newMeta } from '../../manager/model/change.ts';
 import { openKeyFile } from '../../manager/raft/log/key-file.ts';
 import type { RaftStart } from '../../manager/raft/raft-node.ts';
-import { openBackup } from '../../proto/backup/backup-file.ts';
+import { Store } from '../../manager/store/store.ts';
+import { type Backup, openBackup } from '../../proto/backup/backup-file.ts';
 import { type ConfigId, type NodeId, newId } from '../../proto/objects/ids.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
@@ -89,16 +90,29 @@ function check({ store }: Manager): void {
   ]);
 }
 
+async function verifyOldBackup(change = (backup: Backup) => backup) {
+  const backup = await openBackup(readFileSync(oldBackup.path), oldBackup.key);
+  const clock = { ...realClock, now: () => Date.parse(backup.head.createdAt) };
+  return verifyBackup(change(backup), { clock, random: realRandom, log: silentLog });
+}
+
 describe('data of earlier versions', () => {
   it('in a backup of 0.2.0 is restored and migrated, with its users', async () => {
-    const backup = await openBackup(readFileSync(oldBackup.path), oldBackup.key);
-    const clock = { ...realClock, now: () => Date.parse(backup.head.createdAt) };
-    const { faults, users, services, counts } = await verifyBackup(backup, {
-      clock,
-      random: realRandom,
-      log: silentLog,
-    });
+    const { faults, users, services, counts } = await verifyOldBackup();
     assert.deepEqual([faults, users, services, counts.secret], [[], ['ci', 'viewer'], ['web'], 1]);
+  });
+
+  it('in a backup that can’t be migrated is reported as a fault', async () => {
+    const { faults } = await verifyOldBackup((backup) => {
+      const store = new Store();
+      store.restore(backup.facts.index, backup.state);
+      const cluster = store.cluster()!;
+      const object = { ...cluster, Users: [...cluster.Users!, ...cluster.Users!] };
+      const index = backup.facts.index + 1;
+      store.apply(index, encodeEntry({ now: 0, changes: [{ op: 'update', kind: 'cluster', object }] }));
+      return { ...backup, facts: { ...backup.facts, index }, state: store.snapshot() };
+    });
+    assert.match(faults.join('\n'), /it can't be restored: .*\bci\b/);
   });
 
   for (const version of oldVersions) {
