@@ -21,8 +21,6 @@ import type {
 } from '../../manager/api/api-host.ts';
 import type { Manager } from '../../manager/manager.ts';
 import type { Metrics } from '../../manager/metrics.ts';
-import { openDisk } from '../../manager/raft/log/file-disk.ts';
-import { keyFileState } from '../../manager/raft/log/key-file.ts';
 import type { ManagerServer } from '../../manager/server.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
@@ -35,8 +33,8 @@ import type { DaemonOptions } from './daemon-options.ts';
 import { bringBack, finishMoves, type LeftSwarm, removeExpired, setAside } from './directory/left-swarms.ts';
 import { type NodeSettings, namesAddress } from './directory/node-settings.ts';
 import {
+  checkKeyFile,
   directoriesOf,
-  holdsLog,
   refuseNewerState,
   removeLog,
   requireNoLog,
@@ -125,8 +123,7 @@ export class Daemon implements ApiHost {
       await this.#addresses.load();
       const held = await this.#identity.load().catch(async (error) => {
         // Otherwise a damaged key file would be found only when someone tries to unlock the manager.
-        if (isShoalError(error, 'locked') && holdsLog(dataDir))
-          await keyFileState(await openDisk(directoriesOf(dataDir).raft, this.clock));
+        if (isShoalError(error, 'locked')) await checkKeyFile(dataDir, this.clock);
         throw error;
       });
       if (held) await this.#resume();

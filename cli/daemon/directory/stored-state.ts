@@ -5,11 +5,13 @@
 import { closeSync, existsSync, openSync, readdirSync, readSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { managersFile, refuseNewerTaskStore, storedManagers } from '../../../agent/tasks/task-store.ts';
+import { openDisk } from '../../../manager/raft/log/file-disk.ts';
+import { keyFileState } from '../../../manager/raft/log/key-file.ts';
 import { segmentMagic } from '../../../manager/raft/log/segment.ts';
 import { snapshotMagic } from '../../../manager/raft/snapshot/snapshot.ts';
 import type { NodeCertificate } from '../../../proto/pki/certificate.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import type { Log } from '../../../proto/runtime/runtime.ts';
+import type { Clock, Log } from '../../../proto/runtime/runtime.ts';
 import { formatOfMagic, refuseNewerFormat } from '../../../proto/runtime/stored-format.ts';
 import { type NodeSettings, settingsExample, settingsFile } from './node-settings.ts';
 
@@ -31,6 +33,11 @@ export async function refuseNewerState(dataDir: string): Promise<void> {
     refuseNewerFormat(path, formatOfMagic(firstBytes(path, magic.length), magic));
   }
   await refuseNewerTaskStore(agent);
+}
+
+/** Throws when the key file of the Raft log is damaged. It needs no unlock key. */
+export async function checkKeyFile(dataDir: string, clock: Clock): Promise<void> {
+  if (holdsLog(dataDir)) await keyFileState(await openDisk(directoriesOf(dataDir).raft, clock));
 }
 
 /** Whether there is a Raft log, or a snapshot of one. */
