@@ -3,6 +3,7 @@
  * managers support a higher one, and it is never lowered. Managers learn from the protocol of their links what the
  * others support, and from then on they accept no link with a lower version.
  */
+import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change } from './change.ts';
 import { tables } from './tables.ts';
@@ -14,7 +15,7 @@ const releases: Readonly<Record<number, string>> = { 1: '0.1.0', 2: '0.3.0' };
 export const latestFeatureVersion = Math.max(...Object.keys(releases).map(Number));
 
 /** A member of the Raft group, as one manager sees it. */
-export interface Supporter {
+export interface OtherManager {
   readonly nodeId: string;
   readonly address: string;
   /** The version of the link to it; undefined while there is no link. */
@@ -26,12 +27,12 @@ export function featureVersionOf(view: Pick<View, 'cluster'>): number {
 }
 
 /** The managers that are not known to support `version`. One that is down may come back with an older release. */
-function lacking(others: readonly Supporter[], version: number): Supporter[] {
+function lacking(others: readonly OtherManager[], version: number): OtherManager[] {
   return others.filter(({ linkVersion = 0 }) => linkVersion < version);
 }
 
 /** The change to the next feature version, if all `others` than this manager support it. */
-export function raiseFeatureVersion(view: View, others: readonly Supporter[]): Change[] {
+export function raiseFeatureVersion(view: View, others: readonly OtherManager[]): Change[] {
   const cluster = view.cluster();
   const FeatureVersion = featureVersionOf(view) + 1;
   if (!cluster || FeatureVersion > latestFeatureVersion || lacking(others, FeatureVersion).length > 0)
@@ -43,14 +44,14 @@ export function raiseFeatureVersion(view: View, others: readonly Supporter[]): C
 export function requireFeatures(
   view: View,
   changes: readonly Change[],
-  others: () => readonly Supporter[],
+  others: () => readonly OtherManager[],
 ): void {
   const present = featureVersionOf(view);
   const kind = changes.find((change) => tables[change.kind].since > present)?.kind;
   if (kind === undefined) return;
   const { since } = tables[kind];
   const steps = lacking(others(), since).map(({ nodeId, address, linkVersion }) => {
-    const name = view.get('node', nodeId as never)?.Description.Hostname || nodeId;
+    const name = view.get('node', asId<NodeId>(nodeId))?.Description.Hostname || nodeId;
     return linkVersion
       ? `upgrade ${name} (${address})`
       : `start or demote ${name} (${address}), which does not respond`;

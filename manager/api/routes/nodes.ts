@@ -1,6 +1,7 @@
 /** /nodes */
 import { type Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
 import { daemonVersionLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode, NodeAvailability, NodeRole, NodeSpec } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
@@ -101,9 +102,10 @@ function readWord<T extends string>(field: string, value: string, words: readonl
 }
 
 /** Throws when the node's shoald is too old. A Docker Engine may be promoted, but remains a worker. */
-function checkPromotion(view: View, { ID, Description: { Hostname, Engine } }: ClusterNode): void {
-  if (Engine.Labels[engineIdLabel] === undefined) return;
-  requireManagerRelease(view, `node ${Hostname || ID}`, Engine.Labels[daemonVersionLabel]);
+function checkPromotion(view: View, node: ClusterNode): void {
+  const { Labels } = node.Description.Engine;
+  if (Labels[engineIdLabel] === undefined) return;
+  requireManagerRelease(view, `node ${nodeName(node)}`, Labels[daemonVersionLabel]);
 }
 
 /**

@@ -27,7 +27,7 @@ export function findUser(view: View, index: 'name' | 'fingerprint' | 'stack', ke
   return inCluster.find((user) => indexOf('user', index)!.keysOf(storedUser(user)).includes(key));
 }
 
-/** The change that stores `user` under `name`, or removes that user. It is refused if the user changes meanwhile. */
+/** The change that stores `user` under `name`, or removes that user. An update is refused if the user changes meanwhile. */
 export function changeOfUser(view: View, name: string, user: User | undefined): Change {
   const cluster = view.cluster()!;
   if (cluster.Users || featureVersionOf(view) < tables.user.since) {
