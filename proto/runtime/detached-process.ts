@@ -9,7 +9,7 @@ const retryMs = 20;
 
 /**
  * Starts `command` and calls `connect` until it returns a connection. When the program exits or takes too long, throws
- * the error that `failure` makes of a reason such as "exited (exit 1)".
+ * the error that `failure` makes of a reason such as "exited with code 1".
  */
 export async function startDetached<Connection>(
   [file = '', ...parameters]: readonly string[],
@@ -25,7 +25,7 @@ export async function startDetached<Connection>(
     reason = `could not be started: ${messageOf(error)}`;
   });
   child.on('exit', (code, signal) => {
-    reason ??= `exited (${signal ?? `exit ${code}`})`;
+    reason ??= signal ? `was ended by ${signal}` : `exited with code ${code}`;
   });
   const untilMs = clock.monotonicMs() + startTimeoutMs;
   for (;;) {
