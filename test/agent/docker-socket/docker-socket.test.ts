@@ -172,7 +172,7 @@ describe('the Docker socket of tasks', function () {
     });
     await assert.rejects(
       broken.attach(taskWith('t1', 'traefik', target)),
-      /no Docker socket for the container: .*exit 1/,
+      /no Docker socket for the container: shoal-relay exited with code 1$/,
     );
   });
 });
