@@ -76,7 +76,12 @@ export class NodeRestarts {
     await dispatcher.leave(nodeId, sessionId, () => {
       const Addr = store.get('node', nodeId)?.Status.Addr ?? '';
       const Status = hostStops
-        ? ({ State: 'down', Message, Addr, ...(leaves && { HasLeft: true as const }) } as const)
+        ? ({
+            State: 'down',
+            Message,
+            Addr,
+            ...(leaves ? { HasLeft: true as const } : { HasShutDown: true as const }),
+          } as const)
         : restartingStatus(Addr, clock.now() + graceMs);
       return propose([{ op: 'merge', kind: 'node', id: nodeId, fields: { Status } }]);
     });

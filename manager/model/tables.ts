@@ -3,12 +3,13 @@ import { cluster, node, user } from './kinds/cluster.ts';
 import type { StoredKind, TableIndex } from './kinds/kind.ts';
 import { revision, service, task } from './kinds/services.ts';
 import { config, network, secret, stack } from './kinds/stacks.ts';
+import { volume } from './kinds/volumes.ts';
 
-export { modeName, slotKey } from './kinds/services.ts';
+export { modeName, slotKey, volumeKey } from './kinds/services.ts';
 export type { TableIndex };
 
 /** In the order of snapshots. */
-const declared = { cluster, node, service, revision, task, stack, network, secret, config, user };
+const declared = { cluster, node, service, revision, task, stack, network, secret, config, user, volume };
 
 export type Kind = keyof typeof declared;
 type Objects = { [K in Kind]: (typeof declared)[K] extends StoredKind<infer T> ? T : never };

@@ -46,7 +46,7 @@ export function movesOf(
   const wanted = view.find('task', 'service', service.ID).filter(isWanted);
   const allRunning = wanted.every((task) => task.Status.State === 'running');
   // A slot with sticky volumes would be placed on the same node again.
-  const hasStickyVolumes = serviceOption(service.Spec.Labels, 'volume.sticky');
+  const hasStickyVolumes = serviceOption(service.Spec.Labels, 'volume.sticky') === true;
   if (modeName(service.Spec.Mode) !== 'Replicated' || hasStickyVolumes || !allRunning || wanted.length === 0)
     return [];
   const table = existing ?? NodeTable.build(view);

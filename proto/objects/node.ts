@@ -4,6 +4,7 @@ import type { NetworkId, NodeId, ServiceId } from './ids.ts';
 import type { Meta } from './meta.ts';
 import type { GenericResource, Labels, Platform } from './service-spec.ts';
 import type { NetworkAttachment } from './task.ts';
+import type { VolumeCopy } from './volume.ts';
 
 export type NodeRole = 'worker' | 'manager';
 export type NodeAvailability = 'active' | 'pause' | 'drain';
@@ -81,6 +82,8 @@ export interface ClusterNode extends Meta<NodeId> {
     RestartingUntil?: string;
     /** The node is down because it has run `swarm leave`. */
     HasLeft?: true;
+    /** The node is down because its host announced that it shuts down, which ends its tasks. */
+    HasShutDown?: true;
   };
   /**
    * How far a manager's clock is ahead of the leader's, in ms, if more than a second apart. Kept by the
@@ -107,6 +110,8 @@ export interface ClusterNode extends Meta<NodeId> {
   Problems?: NodeProblem[];
   /** The addresses, routes and resolvers of its host; absent for stock engines and older agents. */
   HostNetworks?: readonly HostNetwork[];
+  /** The named volumes of its engine as last reported, by name; absent for stock engines and older agents. */
+  Volumes?: readonly VolumeCopy[];
   /** The last host that was refused because it had this node's identity too. RefusedAt: RFC 3339. */
   Duplicate?: { Addr: string; RefusedAt: string };
   /** Present while the node is a member of the managers' group; kept by the leader. */

@@ -16,6 +16,7 @@ export type * from './node.ts';
 export type * from './service.ts';
 export type * from './service-spec.ts';
 export type * from './task.ts';
+export type * from './volume.ts';
 
 // ---------------------------------------------------------------- cluster
 

@@ -56,8 +56,10 @@ export interface Task extends Meta<TaskId> {
   Private: {
     /** The earliest start (restart delay); ms since the epoch. */
     StartAt?: number;
-    /** The node with the slot's volumes, if slots are bound to them; the task runs there or waits. */
+    /** The node on which the slot last used its volumes. Unless they have a record, the task runs there or waits. */
     Home?: NodeId;
+    /** The node on which the slot last wrote to a bind mount. The task runs there if it can. */
+    PreferredNode?: NodeId;
     /** The task of the same slot that this one replaces. */
     Replaces?: TaskId;
     /**

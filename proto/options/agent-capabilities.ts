@@ -15,6 +15,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `stop-on-isolation`: stops tasks by itself when it has been isolated from its managers
  * - `maintenance`: checks its host for `shoal doctor`, and follows the cleanup policy
  * - `network-probes`: sends DNS queries and connections from its tasks' networks, and reads its host's firewall
+ * - `volumes`: reports its engine's volumes, and checks them before a task starts
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -22,6 +23,7 @@ export const agentCapabilities = [
   'stop-on-isolation',
   'maintenance',
   'network-probes',
+  'volumes',
 ] as const;
 export type AgentCapability = (typeof agentCapabilities)[number];
 

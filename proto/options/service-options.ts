@@ -104,8 +104,10 @@ export interface ServiceOptions {
   readonly 'autoscale.source': string | undefined;
   readonly 'autoscale.port': number | undefined;
   readonly 'autoscale.path': string;
-  /** Whether a slot always runs on its first node, where its volumes are. */
-  readonly 'volume.sticky': boolean;
+  /** True: every slot stays on its node. False: none does. Undefined: tasks stay with their volumes. */
+  readonly 'volume.sticky': boolean | undefined;
+  /** Whether the old and the new container of a slot may write one volume at the same time. */
+  readonly 'volume.overlap': boolean;
   /** What answers on the Docker socket that its containers mount. */
   readonly dockerSocket: DockerSocketTarget;
 }
@@ -151,7 +153,8 @@ const options: { readonly [K in keyof ServiceOptions]: Option<ServiceOptions[K]>
   'autoscale.source': { absent: undefined, parse: parseServiceName },
   'autoscale.port': { absent: undefined, parse: (value) => parseNumber(value, 1, 65_535) },
   'autoscale.path': { absent: '/metrics', parse: parsePath },
-  'volume.sticky': { absent: false, parse: (value) => oneOf(['true', 'false'], value) === 'true' },
+  'volume.sticky': { absent: undefined, parse: (value) => oneOf(['true', 'false'], value) === 'true' },
+  'volume.overlap': { absent: false, parse: (value) => oneOf(['true', 'false'], value) === 'true' },
   dockerSocket: { absent: 'cluster', parse: (value) => oneOf(dockerSocketTargets, value) },
 };
 

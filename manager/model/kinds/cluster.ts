@@ -40,6 +40,8 @@ export const node: StoredKind<ClusterNode> = {
     state: by(['Status'], ({ Status }) => [Status.State]),
     /** Networks on which the node has an address of its own. */
     network: by(['Attachments'], ({ Attachments }) => (Attachments ?? []).map(({ NetworkID }) => NetworkID)),
+    /** The names of the volumes on its engine. */
+    volume: by(['Volumes'], ({ Volumes }) => (Volumes ?? []).map(({ Name }) => Name)),
   },
   uniqueName: false,
   access: { seenBy: 'view', stackOf: false },

@@ -3,6 +3,7 @@
 import { isIngressPort, needsIngress, portKey } from '../../../proto/networks/published-ports.ts';
 import type { Service, ServiceMode, ServiceRevision, Task } from '../../../proto/objects/objects.ts';
 import { dependencyNames } from '../../../proto/options/service-options.ts';
+import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import {
   auditedDifferences,
   markingDifferences,
@@ -46,6 +47,10 @@ export const service: StoredKind<Service> = {
     ingress: by(['Spec'], ({ Spec }) => (needsIngress(Spec) ? ['true'] : [])),
     /** The names of services that it may depend on; see dependencies.ts. */
     dependency: by(['Spec'], ({ Spec }) => dependencyNames(Spec.Labels)),
+    /** The volumes that it mounts; see volumeKey. */
+    volume: by(['ID', 'Spec'], ({ ID, Spec }) =>
+      unique(volumeMountsOf(Spec, ID).map(({ nameIn }) => volumeKey(nameIn(1)))),
+    ),
     mode: by(['Spec'], ({ Spec }) => [modeName(Spec.Mode)]),
   },
   uniqueName: true,
@@ -124,6 +129,11 @@ export const task: StoredKind<Task> = {
 /** The key of a task's slot: `serviceId/slot`, or `serviceId@nodeId` for a global service. */
 export function slotKey({ ServiceID, Slot, NodeID }: Pick<Task, 'ServiceID' | 'Slot' | 'NodeID'>): string {
   return Slot === undefined ? `${ServiceID}@${NodeID ?? ''}` : `${ServiceID}/${Slot}`;
+}
+
+/** The key of a volume in the index of services: its name without numbers, which may be those of slots. */
+export function volumeKey(name: string): string {
+  return name.replace(/\d+/g, '#');
 }
 
 /** A service's mode; replicated when none is set, as in Docker. */

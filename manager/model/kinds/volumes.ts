@@ -1,0 +1,22 @@
+/** The stored kind of volumes. */
+import type { Volume } from '../../../proto/objects/objects.ts';
+import { valueDifferences } from '../services/spec-diff.ts';
+import { by, partOfStack, type StoredKind, some } from './kind.ts';
+
+export const volume: StoredKind<Volume> = {
+  ...partOfStack(),
+  since: 2,
+  indexes: {
+    ...partOfStack<Volume>().indexes,
+    node: by(['NodeID'], ({ NodeID }) => [NodeID]),
+    /** By the kind of its operation. */
+    operation: by(['Operation'], ({ Operation }) => some(Operation?.Kind)),
+  },
+  // Events of the type `volume` are the engine's.
+  events: false,
+  audit: (before, after) => valueDifferences(auditedFields(before), auditedFields(after)),
+};
+
+function auditedFields({ Hostname, Generation, Operation }: Partial<Volume> = {}) {
+  return { Node: Hostname, Generation, Operation: Operation?.Description };
+}

@@ -1,0 +1,91 @@
+/**
+ * Decides which volumes tie a task to a node. In: a service's spec and a slot. Out: the names of the records that the
+ * task needs, whether or not they exist yet. Pure.
+ */
+import type { Service, ServiceSpec, Task, Volume } from '../../../proto/objects/objects.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
+import { slotPinName, type VolumeMount, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import { modeName, volumeKey } from '../tables.ts';
+import type { View } from '../view.ts';
+
+const noNames: readonly string[] = [];
+
+export function volumeNamed(view: View, name: string): Volume | undefined {
+  return view.find('volume', 'name', name)[0];
+}
+
+/** The names of the records that decide on which node a task runs. */
+export function claimsOfTask(view: View, task: Task): readonly string[] {
+  const spec = view.get('revision', task.RevisionID)?.Spec;
+  return spec ? claimsOfSlot(view, task, spec) : noNames;
+}
+
+/** The existing records of claimsOfTask. */
+export function volumesOfTask(view: View, task: Task): Volume[] {
+  return claimsOfTask(view, task).flatMap((name) => volumeNamed(view, name) ?? []);
+}
+
+/** As claimsOfTask, for a task with the mounts of `spec`. Labels and replicas are those that the service has now. */
+export function claimsOfSlot(
+  view: View,
+  { ServiceID, Slot }: Pick<Task, 'ServiceID' | 'Slot'>,
+  spec: ServiceSpec,
+): readonly string[] {
+  if (Slot === undefined) return noNames;
+  const present = view.get('service', ServiceID)?.Spec ?? spec;
+  const sticky = serviceOption(present.Labels, 'volume.sticky');
+  const mounts = volumeMountsOf(spec, ServiceID);
+  if (sticky === false || (sticky === undefined && mounts.length === 0)) return noNames;
+  const pin = slotPinName(present.Name, Slot);
+  const isPinned = sticky === true && volumeNamed(view, pin) !== undefined;
+  const isClaimed = (mount: VolumeMount, name: string): boolean => {
+    // With `sticky`, replicas that mount one name each keep a copy of their own, on their own node.
+    if (sticky && mount.scope === 'service' && (isPinned || Slot > 1)) return false;
+    if (volumeNamed(view, name)) return true;
+    if (isExternal(view, name)) return false;
+    if (mount.isWritable && (mount.scope === 'slot' || isSingle(present))) return true;
+    return !(sticky && !isSingle(present)) && hasSingleWriter(view, name);
+  };
+  const names = mounts.filter(mayBeRecorded).flatMap((mount) => {
+    const name = mount.nameIn(Slot);
+    return isClaimed(mount, name) ? [name] : [];
+  });
+  return names.length > 0 ? [...new Set(names)] : sticky ? [pin] : noNames;
+}
+
+export function mayBeRecorded({ isLocal, scope }: VolumeMount): boolean {
+  return isLocal && (scope === 'service' || scope === 'slot');
+}
+
+/** Whether a service runs one task at a time, or none. */
+export function isSingle({ Mode, Labels }: ServiceSpec): boolean {
+  const { Replicated, ReplicatedJob } = Mode;
+  if (ReplicatedJob)
+    return Math.min(ReplicatedJob.MaxConcurrent || 1, ReplicatedJob.TotalCompletions || 1) <= 1;
+  const most = serviceOption(Labels, 'autoscale.max') ?? Replicated?.Replicas ?? 1;
+  return modeName(Mode) === 'Replicated' && most <= 1;
+}
+
+/** A spec doesn't show that a volume was created by hand with a driver or an NFS server. Only nodes know. */
+function isExternal(view: View, name: string): boolean {
+  return view
+    .find('node', 'volume', name)
+    .some(({ Volumes }) => Volumes?.find(({ Name }) => Name === name)?.IsExternal);
+}
+
+/** Whether a service with one replica writes to the volume. Other services that mount it then run on its node. */
+function hasSingleWriter(view: View, name: string): boolean {
+  const writes = ({ ID, Spec }: Service) =>
+    volumeMountsOf(Spec, ID).some(
+      (mount) => mount.isWritable && mount.isLocal && mount.scope === 'service' && mount.nameIn(1) === name,
+    );
+  return view
+    .find('service', 'volume', volumeKey(name))
+    .some(
+      (service) =>
+        isSingle(service.Spec) &&
+        service.Spec.Mode.Replicated?.Replicas !== 0 &&
+        serviceOption(service.Spec.Labels, 'volume.sticky') !== false &&
+        writes(service),
+    );
+}

@@ -1,0 +1,40 @@
+/** Compares what nodes report of their volumes with the records. Pure. */
+import { nodeName } from '../../../proto/objects/node.ts';
+import type { ClusterNode, Volume, VolumeCopy, VolumeEvidence } from '../../../proto/objects/objects.ts';
+import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
+import type { View } from '../view.ts';
+
+export function copyOn(node: ClusterNode | undefined, name: string): VolumeCopy | undefined {
+  return node?.Volumes?.find(({ Name }) => Name === name);
+}
+
+/** Whether a copy may hold data: it was not only created for a task that never started. */
+export function mayHoldData(copy: VolumeCopy | undefined): copy is VolumeCopy {
+  return copy !== undefined && copy.Marker?.Generation !== 0;
+}
+
+/** The nodes on which a volume of the name may hold data. For a node that is down, its last report counts. */
+export function nodesWithData(view: View, name: string): ClusterNode[] {
+  return view.find('node', 'volume', name).filter((node) => mayHoldData(copyOn(node, name)));
+}
+
+/** What a node reports of the volume's present generation. */
+export function evidenceOn(node: ClusterNode | undefined, volume: Volume): VolumeEvidence | undefined {
+  const copy = copyOn(node, volume.Spec.Name);
+  if (!mayHoldData(copy)) return undefined;
+  return copy.Marker?.ID === volume.ID && copy.Marker.Generation === volume.Generation ? 'marker' : 'volume';
+}
+
+/** `missing`: the owner no longer has the volume. `replaced`: it has another one of that name. */
+export function damageOf(view: View, volume: Volume): 'missing' | 'replaced' | undefined {
+  const node = view.get('node', volume.NodeID);
+  if (!volume.Seen || !node || !hasCapability(node.Description.Engine.Labels, 'volumes')) return undefined;
+  const evidence = evidenceOn(node, volume);
+  if (evidence === undefined) return 'missing';
+  return volume.Seen === 'marker' && evidence !== 'marker' ? 'replaced' : undefined;
+}
+
+export function ownerName(view: View, volume: Volume): string {
+  const node = view.get('node', volume.NodeID);
+  return node ? nodeName(node) : volume.Hostname;
+}

@@ -1,0 +1,23 @@
+/** Makes the records of volumes. Pure. */
+import type { VolumeId } from '../../../proto/objects/ids.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
+import { type ClusterNode, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
+import { newMeta } from '../change.ts';
+
+export function newVolume(id: VolumeId, Name: string, stack: string | undefined, node: ClusterNode): Volume {
+  return {
+    ...newMeta(id),
+    Spec: { Name, Labels: stack ? { [stackLabel]: stack } : {} },
+    NodeID: node.ID,
+    Hostname: nodeName(node),
+    Generation: 1,
+  };
+}
+
+/**
+ * The record after whatever `node` has, or is about to get, became the volume's data. All other copies are outdated
+ * from then on, and the leader stops the tasks that use them.
+ */
+export function nextGeneration({ Seen: _, IsReserved: __, ...volume }: Volume, node: ClusterNode): Volume {
+  return { ...volume, NodeID: node.ID, Hostname: nodeName(node), Generation: volume.Generation + 1 };
+}

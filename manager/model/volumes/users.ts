@@ -1,0 +1,88 @@
+/** Finds the services and tasks that use a volume, and the volumes that have to be on one node with it. Pure. */
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import type { Service, Task, Volume } from '../../../proto/objects/objects.ts';
+import { compareTaskStates, isTerminal } from '../../../proto/objects/task-state.ts';
+import { isSlotPin, type VolumeMount, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import { volumeKey } from '../tables.ts';
+import type { View } from '../view.ts';
+import { claimsOfSlot, claimsOfTask, volumeNamed } from './claims.ts';
+
+/** A service whose spec mounts a volume. It may have no task. */
+export interface VolumeUser {
+  readonly service: Service;
+  /** The slot whose volume it is; undefined when all slots mount it. */
+  readonly slot: number | undefined;
+  readonly isWritable: boolean;
+}
+
+/** All services that mount the name, also those that are placed without regard to it, such as global ones. */
+export function usersOf(view: View, name: string): VolumeUser[] {
+  if (isSlotPin(name)) {
+    const [, serviceName = '', slot] = /^slot:(.*)\.(\d+)$/.exec(name) ?? [];
+    const services = view.find('service', 'name', serviceName);
+    return services.map((service) => ({ service, slot: Number(slot), isWritable: true }));
+  }
+  return view.find('service', 'volume', volumeKey(name)).flatMap((service) => {
+    const mounts = volumeMountsOf(service.Spec, service.ID).filter(
+      (one) => slotWith(one, name) !== undefined,
+    );
+    const [first] = mounts;
+    if (!first) return [];
+    const slot = first.scope === 'slot' ? slotWith(first, name) : undefined;
+    return [{ service, slot, isWritable: mounts.some(({ isWritable }) => isWritable) }];
+  });
+}
+
+/** The lowest slot in which a mount has the name. */
+function slotWith({ scope, nameIn }: VolumeMount, name: string): number | undefined {
+  if (scope !== 'slot') return scope === 'service' && nameIn(1) === name ? 1 : undefined;
+  // The slot's number may follow other digits.
+  const endings = (name.match(/\d+/g) ?? []).flatMap((run) => [...run].map((_, at) => Number(run.slice(at))));
+  return endings.find((slot) => slot > 0 && nameIn(slot) === name);
+}
+
+/** The users whose tasks run on the volume's node. */
+export function followersOf(view: View, name: string): VolumeUser[] {
+  return usersOf(view, name).filter((user) => claimsOfUser(view, user).includes(name));
+}
+
+function claimsOfUser(view: View, { service, slot = 1 }: VolumeUser): readonly string[] {
+  const { Global, GlobalJob } = service.Spec.Mode;
+  return Global || GlobalJob ? [] : claimsOfSlot(view, { ServiceID: service.ID, Slot: slot }, service.Spec);
+}
+
+/** The name itself, and those of all volumes that tasks mount together with it, directly or through other volumes. */
+export function namesPlacedWith(view: View, name: string): string[] {
+  const names = new Set([name]);
+  for (const next of names) {
+    for (const user of followersOf(view, next)) {
+      const slots = user.slot === undefined ? slotsOf(user.service) : [user.slot];
+      for (const slot of slots) for (const other of claimsOfUser(view, { ...user, slot })) names.add(other);
+    }
+  }
+  return [...names];
+}
+
+/** The slots in which a service may mount different volumes. */
+function slotsOf({ ID, Spec }: Service): number[] {
+  const hasOwn = volumeMountsOf(Spec, ID).some(({ scope }) => scope === 'slot');
+  const count = hasOwn ? Math.max(1, Spec.Mode.Replicated?.Replicas ?? 1) : 1;
+  return Array.from({ length: count }, (_, at) => at + 1);
+}
+
+/** The existing records of namesPlacedWith, which move together. */
+export function volumesPlacedWith(view: View, volume: Volume): Volume[] {
+  return namesPlacedWith(view, volume.Spec.Name).flatMap((name) => volumeNamed(view, name) ?? []);
+}
+
+/** The tasks on a node that claim the name, including ended ones and those of removed services. */
+export function tasksUsing(view: View, name: string, nodeId: NodeId): Task[] {
+  return view.find('task', 'node', nodeId).filter((task) => claimsOfTask(view, task).includes(name));
+}
+
+/** The tasks on the owner that run or may still start. When there are none, the cluster doesn't write to the volume. */
+export function liveTasksOf(view: View, { Spec, NodeID }: Volume): Task[] {
+  return tasksUsing(view, Spec.Name, NodeID).filter(
+    ({ Status }) => compareTaskStates(Status.State, 'assigned') >= 0 && !isTerminal(Status.State),
+  );
+}

@@ -1,0 +1,62 @@
+/** A volume as it is stored: the node that has its data. The record outlives services, stacks and that node. */
+import type { NodeId, VolumeId } from './ids.ts';
+import type { Meta } from './meta.ts';
+import type { Labels } from './service-spec.ts';
+
+export interface Volume extends Meta<VolumeId> {
+  /** Name: the engine's name of the volume, or that of a pinned slot (slotPinName). Labels: the stack's label. */
+  Spec: { Name: string; Labels: Labels };
+  /** The owner. It may have been removed from the cluster. */
+  NodeID: NodeId;
+  /** The owner's name when it became the owner, for messages after its removal. */
+  Hostname: string;
+  /** From 1. It rises whenever the owner or the data is replaced, so that other copies are known to be outdated. */
+  Generation: number;
+  /** No task has started on the volume yet. The record is removed again if none does. */
+  IsReserved?: true;
+  /** What the owner has reported of this generation. From then on, a task starts only while that is still there. */
+  Seen?: VolumeEvidence;
+  /** At most one at a time. Only whoever runs it removes it. */
+  Operation?: VolumeOperation;
+  /** How the last operation ended. */
+  Outcome?: VolumeOutcome;
+}
+
+/** `volume`: a volume of the name exists. `marker`: it also has the marker with the record's id and generation. */
+export type VolumeEvidence = 'volume' | 'marker';
+
+/** Each kind of operation extends this with its own fields. */
+export interface VolumeOperation {
+  /** The same for all volumes that are handled together. */
+  ID: string;
+  Kind: 'move' | 'import' | 'export' | 'restore' | 'backup' | 'remove';
+  /** RFC 3339. */
+  StartedAt: string;
+  /** For users; completes "volume NAME is …", such as "being moved to node h2". */
+  Description: string;
+  /** While it is set, the volume's tasks are stopped and their replacements wait. */
+  StopsUsers?: true;
+}
+
+export interface VolumeOutcome extends Pick<VolumeOperation, 'ID' | 'Kind'> {
+  /** RFC 3339. */
+  EndedAt: string;
+  /** Absent after a success. */
+  Error?: string;
+}
+
+/** A named volume on a node's engine, as the agent reports it. */
+export interface VolumeCopy {
+  Name: string;
+  /** It has another driver than `local`, or options such as an NFS server: its data is not only in this volume. */
+  IsExternal?: true;
+  /** Absent where the cluster has not marked the volume, or the agent can't see the engine's directories. */
+  Marker?: VolumeMarker;
+}
+
+/** Kept beside a volume's data, and removed with it. */
+export interface VolumeMarker {
+  ID: VolumeId;
+  /** 0: the volume was created for a task, and no task has started on it. */
+  Generation: number;
+}
