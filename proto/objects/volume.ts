@@ -20,6 +20,18 @@ export interface Volume extends Meta<VolumeId> {
   Operation?: VolumeOperation;
   /** How the last operation ended. */
   Outcome?: VolumeOutcome;
+  /** Absent until a backup was attempted or a schedule applies. */
+  Backup?: BackupState;
+}
+
+/** The backups of a volume, or of the cluster itself. Times are RFC 3339. */
+export interface BackupState {
+  /** At: when the backup started. Snapshot: restic's id. PausedMs: how long the writers were paused. */
+  LastSuccess?: { At: string; Snapshot: string; Bytes: number; PausedMs?: number };
+  /** The next success removes it. Attempts: how often the scheduled run that is due has failed. */
+  LastError?: { At: string; Message: string; Attempts: number };
+  /** DueAt: the time of the first scheduled run that has neither succeeded nor been given up. */
+  Schedule?: { Text: string; Timezone: string; DueAt: string };
 }
 
 /** `volume`: a volume of the name exists. `marker`: it also has the marker with the record's id and generation. */
