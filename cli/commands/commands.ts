@@ -25,6 +25,7 @@ import { addTaskCommands } from './service/why.ts';
 import { addStackCommands } from './stack.ts';
 import { addSwarmCommands } from './swarm.ts';
 import { addSystemCommands } from './system.ts';
+import { addVolumeCommands } from './volume/volume.ts';
 
 const usageStatus = 2;
 
@@ -53,6 +54,7 @@ export function makeProgram(): Command {
   addSecretConfigCommands(program, context, 'secret');
   addSecretConfigCommands(program, context, 'config');
   addNetworkCommands(program, context);
+  addVolumeCommands(program, context);
   addUserCommands(program, context);
   addAudit(program, context);
   addBackupCommands(program, context);

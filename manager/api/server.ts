@@ -45,6 +45,7 @@ import { overviewRoutes } from './extensions/overview/overview.ts';
 import { usageRoutes } from './extensions/overview/usage.ts';
 import { stackRoutes } from './extensions/stacks.ts';
 import { type TcpService, userRoutes } from './extensions/users.ts';
+import { volumeRoutes } from './extensions/volumes/volumes.ts';
 import { whyRoutes } from './extensions/why.ts';
 import { scopeOf, setScope } from './http/request.ts';
 import { whenClosed } from './http/response-stream.ts';
@@ -207,6 +208,7 @@ export function createApp(
     historyRoutes,
     secretAndConfigRoutes,
     stackRoutes,
+    volumeRoutes,
     auditRoutes,
   ];
   for (const routes of resources) app.use(routes(host));

@@ -81,7 +81,7 @@ export class Access {
       refusalOfRight(user, isForEngine ? engineRight : (route?.right ?? 'admin'), origin.Request),
     );
     const name = isForEngine ? undefined : parameterOf(route);
-    const resource = path.split('/')[1]!;
+    const resource = path.replace(/^\/swarm(?=\/volumes\/)/, '').split('/')[1]!;
     if (name !== undefined && resource === 'exec') {
       const { task, command } = commands.inspect(name);
       scope.require(refusalOfExec(store, user, store.get('task', task.id), command.privileged));

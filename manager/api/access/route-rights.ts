@@ -31,6 +31,9 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'POST /swarm/restore': 'admin',
   'POST /swarm/import': 'admin',
 
+  'GET /swarm/volumes': 'view',
+  'GET /swarm/volumes/:name': 'view',
+
   'GET /nodes': 'view',
   'GET /nodes/:id': 'view',
   'GET /nodes/:id/trace': 'view-all',

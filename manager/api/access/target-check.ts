@@ -3,8 +3,16 @@
  * a plan would say whether a guess equals its spec.
  */
 import type { Caller } from '../../../proto/objects/access.ts';
-import { grantFor, hasStack, outsideOfStacks, stackOf } from '../../model/access/ownership.ts';
-import { visibleObject } from '../../model/access/visibility.ts';
+import { asId, type VolumeId } from '../../../proto/objects/ids.ts';
+import {
+  grantFor,
+  hasStack,
+  outsideOfStacks,
+  stackOf,
+  stackOfName,
+  stackOfVolume,
+} from '../../model/access/ownership.ts';
+import { seesVolume, visibleObject } from '../../model/access/visibility.ts';
 import { type Kind, nameOf } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
 import { search } from '../http/lookup.ts';
@@ -26,6 +34,7 @@ export function refusalOfTarget(
 ): string | undefined {
   if (resource === 'stacks')
     return hasStack(caller, name) ? undefined : outsideOfStacks(caller, `stack ${name}`, name);
+  if (resource === 'volumes') return refusalOfVolume(view, caller, name, isRead);
   const kind = kindOfResource[resource];
   const [object, another] = kind ? search(view, kind, name) : [];
   // The route reports names that are unknown or ambiguous.
@@ -36,4 +45,17 @@ export function refusalOfTarget(
   // The docker CLI reads the external objects of a stack before it deploys it.
   const canShare = isRead && caller.Role === 'deploy' && kind !== 'service' && kind !== 'task';
   return outsideOfStacks(caller, `${kind} ${found}`, stack, canShare ? grantFor(kind, found) : undefined);
+}
+
+/** Names without a record are checked too, because nodes may have data under them. */
+function refusalOfVolume(view: View, caller: Caller, input: string, isRead: boolean): string | undefined {
+  const name = view.get('volume', asId<VolumeId>(input))?.Spec.Name ?? input;
+  if (isRead ? seesVolume(view, caller, name) : hasStack(caller, stackOfVolume(view, name))) return undefined;
+  // For another stack's name, the refusal is the same whether or not the volume exists.
+  const named = stackOfName(view, input);
+  return outsideOfStacks(
+    caller,
+    `volume ${input}`,
+    hasStack(caller, named) ? stackOfVolume(view, name) : named,
+  );
 }

@@ -40,6 +40,7 @@ export function nodeResponse(view: View, node: ClusterNode): ResponseObject {
     FormerAttachments: _former,
     ContainerAttachments: _containers,
     ContainerAddresses: _addresses,
+    Volumes: _volumes,
     Problems = [],
     Description,
     ManagerStatus,

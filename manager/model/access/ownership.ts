@@ -4,6 +4,8 @@ import { stackLabel } from '../../../proto/objects/objects.ts';
 import { withoutNumber } from '../services/config-secret-versions.ts';
 import { type Kind, type ObjectOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
+import { volumeNamed } from '../volumes/claims.ts';
+import { usersOf } from '../volumes/users.ts';
 import { findUser } from './users.ts';
 
 /** The stack of an object; undefined outside of stacks. */
@@ -33,6 +35,17 @@ export function stackOfName(view: View, name: string): string | undefined {
     if (isKnown) return stack;
   }
   return undefined;
+}
+
+/**
+ * The stack of the volume with a name. Without a record, it is the stack that the name is reserved for, or else that
+ * of the first service that mounts it.
+ */
+export function stackOfVolume(view: View, name: string): string | undefined {
+  const volume = volumeNamed(view, name);
+  if (volume) return stackOf(view, 'volume', volume);
+  const [user] = usersOf(view, name);
+  return stackOfName(view, name) ?? (user && stackOf(view, 'service', user.service));
 }
 
 /** The refusal for `what`, which is of `stack` and not the caller's. `grant` would allow it, if one would. */

@@ -1,10 +1,10 @@
 /** What a caller who is no admin sees of objects and events. */
 import { type Caller, userRoles } from '../../../proto/objects/access.ts';
-import { stackLabel } from '../../../proto/objects/objects.ts';
+import { type ClusterNode, stackLabel } from '../../../proto/objects/objects.ts';
 import type { ClusterEvent } from '../store-event.ts';
 import { type Kind, nameOf, type ObjectOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
-import { grantFor, hasStack, stackOf } from './ownership.ts';
+import { grantFor, hasStack, stackOf, stackOfVolume } from './ownership.ts';
 
 /** The object as the caller may see it; undefined: not at all. */
 export function visibleObject<K extends Kind>(
@@ -16,7 +16,19 @@ export function visibleObject<K extends Kind>(
   const { isShared, redacted } = tables[kind].access;
   if (!isShared?.(object) && !isVisible(caller, kind, nameOf(kind, object), stackOf(view, kind, object)))
     return undefined;
-  return redacted ? redacted(object, caller.Role, view) : object;
+  const shown = redacted ? redacted(object, caller.Role, view) : object;
+  return kind === 'node' ? (withVisibleVolumes(view, caller, shown as ClusterNode) as ObjectOf[K]) : shown;
+}
+
+/** Whether the caller may know about the volumes of a name, with or without a record. */
+export function seesVolume(view: View, caller: Caller, name: string): boolean {
+  return caller.Stacks.length === 0 || isVisible(caller, 'volume', name, stackOfVolume(view, name));
+}
+
+/** Everybody sees nodes, but what they report of their volumes is about all stacks. */
+function withVisibleVolumes(view: View, caller: Caller, node: ClusterNode): ClusterNode {
+  if (!node.Volumes || caller.Stacks.length === 0) return node;
+  return { ...node, Volumes: node.Volumes.filter(({ Name }) => seesVolume(view, caller, Name)) };
 }
 
 export function isVisibleEvent(caller: Caller, { type, attributes, labels }: ClusterEvent): boolean {

@@ -66,6 +66,7 @@ describe('access: routes', function () {
         configs: `${stack}_settings`,
       },
       ...{ stacks: stack, tasks: task, containers: task, exec: task, nodes: 'self', users: 'nobody' },
+      swarm: `${stack}_data`,
     };
     const answers = [];
     const inOrder = Object.entries(routeRights).sort(
@@ -91,7 +92,8 @@ describe('access: routes', function () {
   it('no route that changes something is open to the role view, and none that changes the cluster to deploy', () => {
     for (const [route, right] of Object.entries(routeRights)) {
       if (!route.startsWith('GET')) assert.doesNotMatch(right, /^view/, route);
-      if (/^(POST|DELETE) \/(swarm|nodes|users)|unlockkey|audit/.test(route))
+      // Volumes belong to stacks.
+      if (/^(POST|DELETE) \/(swarm(?!\/volumes\/)|nodes|users)|unlockkey|audit/.test(route))
         assert.equal(right, 'admin', route);
     }
   });

@@ -1,0 +1,79 @@
+/** shoal volume ls and inspect. */
+import type { Command } from 'commander';
+import { type InspectedVolume, type ListedVolume, userName } from '../../../proto/api/volumes.ts';
+import { type Context, collect, filterQuery, listOptions } from '../../client/command-context.ts';
+import { type InspectFlags, inspect, inspectOptions } from '../../output/inspect.ts';
+import { type Column, type ListOptions, printList, printNote } from '../../output/output.ts';
+import { ago, naturalOrder } from '../../output/value-text.ts';
+import { copyLines, sizeText, stateText } from '../../output/volume-text.ts';
+import { getVolume, getVolumes } from './volume-requests.ts';
+
+export function addList(volume: Command, context: Context): void {
+  const command = listOptions(volume.command('ls').alias('list').description('list the volumes of all nodes'))
+    .option(
+      '-f, --filter <filter>',
+      'filter by name, node, service, stack, state or dangling (key=value)',
+      collect,
+    )
+    .action(async (flags: ListOptions & { filter?: string[] }) => {
+      const { quiet, format = '' } = flags;
+      const showsSizes = ['', 'table'].includes(format) ? !quiet : /json|Size|ChangedAt/.test(format);
+      const query = { filters: filterQuery(flags.filter), size: String(showsSizes) };
+      const volumes = await getVolumes(context.client(), query);
+      volumes.sort((a, b) => naturalOrder(a.Name, b.Name));
+      printList(volumes, columns(context.clock.now()), ({ Name }) => Name, flags);
+      if (quiet || format) return;
+      for (const { Name, Problem } of volumes) if (Problem) printNote(`Warning: volume ${Name}: ${Problem}`);
+    });
+  command.options.find(({ long }) => long === '--quiet')!.description = 'only display volume names';
+}
+
+function columns(nowMs: number): Column<ListedVolume>[] {
+  const time = (at: string | undefined) => (at ? ago(at, nowMs) : '');
+  return [
+    { heading: 'ID', field: 'ID', value: (row) => row.ID, hidden: true },
+    { heading: 'NAME', field: 'Name', value: (row) => row.Name },
+    { heading: 'STACK', field: 'Stack', value: (row) => row.Stack, hidden: true },
+    { heading: 'NODE', field: 'Node', value: (row) => row.Node },
+    { heading: 'SIZE', field: 'Size', value: sizeText },
+    { heading: 'CHANGED', field: 'ChangedAt', value: (row) => time(row.ChangedAt), hidden: true },
+    { heading: 'USERS', field: 'Users', value: (row) => row.Users.map(userName).join(', ') },
+    { heading: 'STATE', field: 'State', value: stateText, raw: (row) => row.State },
+  ];
+}
+
+export function addInspect(volume: Command, context: Context): void {
+  const command = volume
+    .command('inspect')
+    .description('show details of volumes, with their copies on all nodes')
+    .argument('<volume...>');
+  inspectOptions(command, true).action((names: string[], flags: InspectFlags) =>
+    inspect(names, flags, {
+      type: 'any',
+      find: (name) => getVolume(context.client(), name, { size: true }),
+      pretty: (found) => pretty(found, context.clock.now()),
+    }),
+  );
+}
+
+function pretty(volume: InspectedVolume, nowMs: number): string {
+  const { Name, Stack, Node, Problem, Users, PlacedWith, Outcome, Copies } = volume;
+  const users = Users.map((user) => `${userName(user)}${user.IsWritable ? '' : ' (read-only)'}`);
+  const outcome =
+    Outcome &&
+    `${Outcome.Kind} ${Outcome.Error ? 'failed' : 'ended'} ${ago(Outcome.EndedAt, nowMs)}${Outcome.Error ? `: ${Outcome.Error}` : ''}`;
+  const fields = {
+    Name,
+    Stack,
+    Node,
+    State: stateText(volume),
+    Problem,
+    Users: users.join(', ') || 'none',
+    'Placed with': PlacedWith.join(', '),
+    'Last operation': outcome,
+  };
+  return [
+    ...Object.entries(fields).flatMap(([name, value]) => (value ? [`${`${name}:`.padEnd(16)}${value}`] : [])),
+    ...(Copies.length > 0 ? ['Copies:', ...copyLines(Copies, nowMs)] : []),
+  ].join('\n');
+}

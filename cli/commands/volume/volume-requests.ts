@@ -1,0 +1,26 @@
+/** The requests that several commands make about volumes. */
+import type { InspectedVolume, ListedVolume } from '../../../proto/api/volumes.ts';
+import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import type { ApiClient } from '../../client/api-client.ts';
+
+export function volumePath(name: string): string {
+  return `/swarm/volumes/${encodeURIComponent(name)}`;
+}
+
+/** Without `size`, no node is asked, so this is cheap enough for polling. */
+export function getVolume(client: ApiClient, name: string, { size = false } = {}): Promise<InspectedVolume> {
+  return client.get<InspectedVolume>(volumePath(name), { size: String(size) }).catch(explainOlderDaemon);
+}
+
+export function getVolumes(client: ApiClient, query: Record<string, string | undefined> = {}) {
+  return client.get<ListedVolume[]>('/swarm/volumes', query).catch(explainOlderDaemon);
+}
+
+/** Throws `error`, or a clearer one when the daemon lacks the route. Such a daemon sends no code of its own. */
+export function explainOlderDaemon(error: unknown): never {
+  if (!isShoalError(error, 'not-found') || error.message !== 'page not found') throw error;
+  throw new ShoalError(
+    'not-supported',
+    'this daemon does not record volumes: upgrade it to Shoal 0.3.0 or newer (docs/upgrade.md). "docker volume" shows those of its engine',
+  );
+}

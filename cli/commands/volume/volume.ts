@@ -1,0 +1,11 @@
+/** shoal volume: the volumes that the cluster records. In: command lines. Out: requests to /swarm/volumes. */
+import type { Command } from 'commander';
+import type { Context } from '../../client/command-context.ts';
+import { addInspect, addList } from './volume-list.ts';
+
+/** Adds the noun with its verbs. An argument called `volume` or `node` is completed by shells. */
+export function addVolumeCommands(program: Command, context: Context): void {
+  const volume = program.command('volume').description('manage the volumes of the cluster');
+  addList(volume, context);
+  addInspect(volume, context);
+}

@@ -1,0 +1,174 @@
+/** Describes volumes for clients: their state, users and copies. Pure. */
+import type {
+  InspectedVolume,
+  ListedCopy,
+  ListedVolume,
+  ListedVolumeUser,
+} from '../../../../proto/api/volumes.ts';
+import { nodeName } from '../../../../proto/objects/node.ts';
+import { type ClusterNode, stackLabel, type Volume } from '../../../../proto/objects/objects.ts';
+import { hasCapability } from '../../../../proto/options/agent-capabilities.ts';
+import { isSlotPin, volumeMountsOf } from '../../../../proto/options/volume-mounts.ts';
+import { stackOfVolume } from '../../../model/access/ownership.ts';
+import type { View } from '../../../model/view.ts';
+import { claimsOfTask, volumeNamed } from '../../../model/volumes/claims.ts';
+import { copyOn, damageOf, mayHoldData, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
+import { followersOf, namesPlacedWith, usersOf, type VolumeUser } from '../../../model/volumes/users.ts';
+
+/** The recorded volumes, and the names that wait for a choice. */
+export function listedVolumes(view: View): ListedVolume[] {
+  return [
+    ...view.list('volume').map((volume) => listedVolume(view, volume)),
+    ...ambiguousNames(view).map((name) => ambiguousVolume(view, name)),
+  ];
+}
+
+export function listedVolume(view: View, volume: Volume): ListedVolume {
+  const { ID, Spec, NodeID, Generation, CreatedAt, Operation, Outcome } = volume;
+  return {
+    ID,
+    Name: Spec.Name,
+    Stack: Spec.Labels[stackLabel] ?? '',
+    NodeID,
+    Node: ownerName(view, volume),
+    Generation,
+    CreatedAt,
+    ...stateOf(view, volume),
+    Users: listedUsers(view, Spec.Name),
+    ...(Operation ? { Operation } : {}),
+    ...(Outcome ? { Outcome } : {}),
+  };
+}
+
+/** Undefined when the name has no record and no node reports it. */
+export function inspectedVolume(view: View, name: string): InspectedVolume | undefined {
+  const volume = volumeNamed(view, name);
+  const Copies = copiesOf(view, name);
+  if (!volume && Copies.length === 0) return undefined;
+  const details = { PlacedWith: namesPlacedWith(view, name).slice(1), Copies };
+  if (volume) return { ...listedVolume(view, volume), ...details };
+  if (ambiguousNames(view).includes(name)) return { ...ambiguousVolume(view, name), ...details };
+  return { ...withoutRecord(view, name), State: 'unrecorded', ...details };
+}
+
+function stateOf(view: View, volume: Volume): Pick<ListedVolume, 'State' | 'Problem'> {
+  const node = view.get('node', volume.NodeID);
+  const [name, owner] = [volume.Spec.Name, ownerName(view, volume)];
+  if (!node) {
+    const Problem = `it is on node ${owner}, which was removed from the cluster. ${remedies(view, volume)}`;
+    return { State: 'node-removed', Problem };
+  }
+  if (volume.Operation) return { State: 'busy' };
+  if (node.Status.State === 'down') {
+    const Problem = `it is on node ${owner}, which is down. Start that node. If it is lost: ${remedies(view, volume, 'lower')}`;
+    return { State: 'node-down', Problem };
+  }
+  const State = damageOf(view, volume);
+  if (State === 'missing')
+    return { State, Problem: `node ${owner} no longer has it. ${remedies(view, volume)}` };
+  if (State === 'replaced') {
+    const Problem = `node ${owner} has a volume of this name, but not the recorded one: it was removed and created again, or is an older copy. Check it with \`shoal volume inspect ${name}\`, and accept it with \`shoal volume assign ${name} ${owner}\``;
+    return { State, Problem };
+  }
+  return { State: volume.IsReserved ? 'reserved' : 'ready' };
+}
+
+/** The commands that let the users of a volume run without its present copy. */
+function remedies(view: View, { Spec: { Name }, NodeID }: Volume, first?: 'lower'): string {
+  const other = nodesWithData(view, Name).find(({ ID }) => ID !== NodeID);
+  const ways = isSlotPin(Name)
+    ? [`choose another node with \`shoal volume assign ${Name} NODE\``]
+    : [
+        ...(other
+          ? [
+              `use another copy with \`shoal volume assign ${Name} ${nodeName(other)}\` (\`shoal volume inspect ${Name}\` shows its age)`,
+            ]
+          : []),
+        `restore a backup with \`shoal volume restore ${Name} --node NODE\``,
+        `or start without the data with \`shoal volume assign ${Name} NODE --empty\``,
+      ];
+  const text = ways.join(', ');
+  return first ? text : text[0]!.toUpperCase() + text.slice(1);
+}
+
+/** The names without a record for which tasks wait because several nodes have data. */
+function ambiguousNames(view: View): string[] {
+  const claimed = view
+    .list('service')
+    .filter(({ ID, Spec }) => volumeMountsOf(Spec, ID).length > 0)
+    .flatMap(({ ID }) => view.find('task', 'service', ID))
+    .filter(({ NodeID, DesiredState }) => !NodeID && DesiredState !== 'shutdown' && DesiredState !== 'remove')
+    .flatMap((task) => claimsOfTask(view, task));
+  return [...new Set(claimed)].filter(
+    (name) => !volumeNamed(view, name) && nodesWithData(view, name).length > 1,
+  );
+}
+
+function ambiguousVolume(view: View, name: string): ListedVolume {
+  const nodes = nodesWithData(view, name).map(nodeName).sort().join(', ');
+  const Problem = `nodes ${nodes} each have a volume of this name. Compare them with \`shoal volume inspect ${name}\`, and choose one with \`shoal volume assign ${name} NODE\``;
+  return { ...withoutRecord(view, name), State: 'ambiguous', Problem };
+}
+
+function withoutRecord(view: View, Name: string): Omit<ListedVolume, 'State'> {
+  const Stack = stackOfVolume(view, Name) ?? '';
+  return { ID: '', Name, Stack, NodeID: '', Node: '', Generation: 0, Users: listedUsers(view, Name) };
+}
+
+/** The services that mount the name now. The volume of a slot that was scaled away has no user. */
+export function listedUsers(view: View, name: string): ListedVolumeUser[] {
+  const bound = new Set(followersOf(view, name).map(({ service }) => service.ID));
+  return usersOf(view, name)
+    .filter((user) => hasSlot(view, user) && (bound.has(user.service.ID) || !isSlotPin(name)))
+    .map(({ service, slot, isWritable }) => ({
+      ServiceID: service.ID,
+      Service: service.Spec.Name,
+      ...(slot === undefined ? {} : { Slot: slot }),
+      IsWritable: isWritable,
+      IsBound: bound.has(service.ID),
+    }));
+}
+
+/** Whether the service has the slot, or is about to create it. */
+function hasSlot(view: View, { service, slot }: VolumeUser): boolean {
+  const replicas = service.Spec.Mode.Replicated?.Replicas;
+  if (slot === undefined || replicas === undefined) return true;
+  const tasks = view.find('task', 'service', service.ID);
+  const slots = new Set(
+    tasks.filter(({ DesiredState }) => DesiredState !== 'remove').map(({ Slot }) => Slot),
+  );
+  return slots.has(slot) || (slots.size < replicas && slot <= replicas);
+}
+
+/** The volumes of the name on all nodes. The owner's is also listed when that node reports none of its volumes. */
+export function copiesOf(view: View, name: string): ListedCopy[] {
+  const volume = volumeNamed(view, name);
+  const nodes = view.find('node', 'volume', name).filter((node) => copyOn(node, name));
+  const owner = view.get('node', volume?.NodeID);
+  const isUnreported = owner && !reportsVolumes(owner) && !copyOn(owner, name) && !isSlotPin(name);
+  return [...nodes, ...(isUnreported ? [owner] : [])]
+    .map((node) => ({
+      NodeID: node.ID,
+      Node: nodeName(node),
+      IsNodeDown: node.Status.State === 'down',
+      Status: statusOf(view, node, name),
+    }))
+    .sort(
+      (a, b) =>
+        Number(b.Status === 'current') - Number(a.Status === 'current') || a.Node.localeCompare(b.Node),
+    );
+}
+
+/** Stock engines and older agents don't. */
+export function reportsVolumes(node: ClusterNode): boolean {
+  return hasCapability(node.Description.Engine.Labels, 'volumes');
+}
+
+function statusOf(view: View, node: ClusterNode, name: string): ListedCopy['Status'] {
+  const volume = volumeNamed(view, name);
+  const copy = copyOn(node, name);
+  const marker = copy?.Marker;
+  if (node.ID === volume?.NodeID && !damageOf(view, volume)) return 'current';
+  if (!mayHoldData(copy)) return 'unused';
+  return volume && marker?.ID === volume.ID && marker.Generation < volume.Generation ? 'outdated' : 'unknown';
+}

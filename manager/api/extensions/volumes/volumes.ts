@@ -1,0 +1,64 @@
+/**
+ * /swarm/volumes: the volumes that the cluster records. In: requests of `shoal volume` and the dashboard. Out: the
+ * types of proto/api/volumes.ts, and changes of records. Each operation has a router of its own in this folder.
+ */
+import { Router } from 'express';
+import { type ListedVolume, volumeStates } from '../../../../proto/api/volumes.ts';
+import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import type { ApiHost, ManagedCluster } from '../../api-host.ts';
+import {
+  checkFilters,
+  type Filters,
+  matchesExactly,
+  matchesFilter,
+  readFilters,
+  valuesOf,
+  wordsOf,
+} from '../../http/filters.ts';
+import { managedCluster, pathOf } from '../../http/request.ts';
+import { streamList } from '../../http/response-stream.ts';
+import { volumeNameOf } from './volume-lookup.ts';
+import { inspectedVolume, listedVolumes } from './volume-responses.ts';
+
+const routers: readonly ((host: ApiHost) => Router)[] = [readingRoutes];
+
+export function volumeRoutes(host: ApiHost): Router {
+  return Router().use(routers.map((routes) => routes(host)));
+}
+
+function readingRoutes(host: ApiHost): Router {
+  const routes = Router();
+  routes.get('/swarm/volumes', async (request, response) => {
+    const filters = readFilters(request);
+    const cluster = await managedCluster(host, request);
+    await streamList(response, listedVolumes(cluster.store).filter(volumeFilter(cluster, filters)));
+  });
+  routes.get('/swarm/volumes/:name', async (request, response) => {
+    const { store } = await managedCluster(host, request);
+    const name = volumeNameOf(store, pathOf(request, 'name'));
+    const volume = inspectedVolume(store, name);
+    if (!volume) throw new ShoalError('not-found', `volume ${name} not found`);
+    response.json(volume);
+  });
+  return routes;
+}
+
+function volumeFilter(cluster: ManagedCluster, filters: Filters): (volume: ListedVolume) => boolean {
+  checkFilters(filters, ['name', 'node', 'service', 'stack', 'state', 'dangling']);
+  const states = wordsOf(filters, 'state', volumeStates);
+  const dangling = wordsOf(filters, 'dangling', ['true', '1', 'false', '0']).map((word) =>
+    /true|1/.test(word),
+  );
+  // A removed node is no longer found, but its volumes have its name and id.
+  const nodes = valuesOf(filters, 'node').map((one) => (one === 'self' ? cluster.nodeId : one));
+  const services = valuesOf(filters, 'service');
+  const allows = <T>(wanted: readonly T[], ...values: T[]) =>
+    wanted.length === 0 || values.some((value) => wanted.includes(value));
+  return ({ Name, NodeID, Node, Stack, State, Users }) =>
+    matchesFilter(filters, 'name', Name) &&
+    matchesExactly(filters, 'stack', Stack) &&
+    allows(nodes, NodeID, Node) &&
+    allows(services, ...Users.flatMap(({ Service, ServiceID }) => [Service, ServiceID])) &&
+    allows(states, State) &&
+    allows(dangling, Users.length === 0);
+}

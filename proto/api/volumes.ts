@@ -1,0 +1,86 @@
+/** Requests and responses of /swarm/volumes. Docker's /volumes is about one engine, and stays with that engine. */
+import type { VolumeOperation, VolumeOutcome } from '../objects/volume.ts';
+
+/**
+ * - `reserved`: no task has started on it yet.
+ * - `busy`: it has an operation.
+ * - `missing`, `replaced`: its node no longer has it, or has another volume of its name.
+ * - `ambiguous`: it has no record because several nodes have data of that name, and a task waits for the user's choice.
+ */
+export const volumeStates = [
+  'ready',
+  'reserved',
+  'busy',
+  'node-down',
+  'node-removed',
+  'missing',
+  'replaced',
+  'ambiguous',
+] as const;
+export type VolumeState = (typeof volumeStates)[number];
+
+/** Absent where the node was not asked, did not answer in time, or can't see its engine's directories. */
+export interface VolumeSize {
+  /** In bytes. */
+  readonly Size?: number;
+  /** The last change of a file in it, RFC 3339. */
+  readonly ChangedAt?: string;
+}
+
+/** An element of GET /swarm/volumes. Sizes are measured only with `?size=true`, so polling costs the nodes nothing. */
+export interface ListedVolume extends VolumeSize {
+  /** The id, the node and the generation are empty while the name has no record. */
+  readonly ID: string;
+  readonly Name: string;
+  readonly Stack: string;
+  readonly NodeID: string;
+  readonly Node: string;
+  readonly Generation: number;
+  readonly CreatedAt?: string;
+  readonly State: VolumeState;
+  /** Why tasks can't use the volume, and the commands that change that. */
+  readonly Problem?: string;
+  readonly Users: readonly ListedVolumeUser[];
+  readonly Operation?: VolumeOperation;
+  readonly Outcome?: VolumeOutcome;
+}
+
+/** A service that mounts a volume. */
+export interface ListedVolumeUser {
+  readonly ServiceID: string;
+  readonly Service: string;
+  /** Absent when all slots mount the volume. */
+  readonly Slot?: number;
+  readonly IsWritable: boolean;
+  /** Whether its tasks run only on the volume's node. Global services, for example, don't. */
+  readonly IsBound: boolean;
+}
+
+/**
+ * GET /swarm/volumes/NAME. It also answers for names that nodes have and the cluster does not record, with the state
+ * `unrecorded`.
+ */
+export interface InspectedVolume extends Omit<ListedVolume, 'State'> {
+  readonly State: VolumeState | 'unrecorded';
+  /** The other volumes that tasks mount together with it, and that therefore have to be on its node. */
+  readonly PlacedWith: readonly string[];
+  /** The current copy first. */
+  readonly Copies: readonly ListedCopy[];
+}
+
+/** A volume of the name on one node, as that node last reported it. */
+export interface ListedCopy extends VolumeSize {
+  readonly NodeID: string;
+  readonly Node: string;
+  readonly IsNodeDown: boolean;
+  /**
+   * `outdated`: it was the volume's data before a move, a restore or `assign`. `unused`: it was created for a task that
+   * never started. `unknown`: nothing says how it relates to the volume.
+   */
+  readonly Status: 'current' | 'outdated' | 'unused' | 'unknown';
+}
+
+/** `db` or `db.2`. */
+export function userName({ Service, Slot }: Pick<ListedVolumeUser, 'Service' | 'Slot'>): string {
+  return Slot === undefined ? Service : `${Service}.${Slot}`;
+}
