@@ -15,9 +15,10 @@ import { type Change, newMeta } from './model/change.ts';
 import type { Reconciliation } from './model/reconciler-interface.ts';
 import { dirtyTest } from './model/services/dirty-task.ts';
 import type { View } from './model/view.ts';
+import { claimsOfTask } from './model/volumes/claims.ts';
 import { serviceReconcilers } from './orchestrator/orchestrator.ts';
-import { isFenced } from './orchestrator/slot/partition-policy.ts';
-import { volumeNodeOf } from './orchestrator/slot/service-context.ts';
+import { mustStopFirst } from './orchestrator/slot/partition-policy.ts';
+import { dataNodesOf } from './orchestrator/slot/service-context.ts';
 import { NodeTable } from './scheduler/node-table.ts';
 import { schedule } from './scheduler/scheduler.ts';
 import { SpeculativeView } from './store/speculative-view.ts';
@@ -121,7 +122,7 @@ class Preview {
       Private: {
         Replaces: old.ID,
         Cause: 'update',
-        ...(old.Slot === undefined ? {} : volumeNodeOf({ view: this.#view, service }, { Slot: old.Slot })),
+        ...(old.Slot === undefined ? {} : dataNodesOf({ view: this.#view, service }, { Slot: old.Slot })),
       },
     };
     const stop: Change = {
@@ -130,7 +131,7 @@ class Preview {
       id: old.ID,
       fields: { DesiredState: 'shutdown', Status: { ...old.Status, State: 'shutdown' } },
     };
-    const isStartFirst = service.Spec.UpdateConfig?.Order === 'start-first' && !isFenced(service);
+    const isStartFirst = service.Spec.UpdateConfig?.Order === 'start-first' && !mustStopFirst(service);
     if (!isStartFirst) this.apply([stop]);
     this.apply([{ op: 'create', kind: 'task', object: successor }]);
     this.#place([ID]);
@@ -140,7 +141,7 @@ class Preview {
 
   #place(ids: readonly TaskId[]): void {
     const pending = ids.map((id) => this.#view.get('task', id)!).filter((task) => task !== undefined);
-    const decided = schedule(this.#view, pending, this.#table, this.#now);
+    const decided = schedule(this.#view, pending, this.#table, this.#now, this.#newId);
     if (decided.length > 0) this.apply(decided);
   }
 
@@ -148,7 +149,13 @@ class Preview {
     const name = this.#view.get('service', task.ServiceID)?.Spec.Name ?? task.ServiceID;
     const Node = task.Status.State === 'pending' ? '' : this.#nodeName(task);
     const Reason = task.Status.State === 'pending' ? (task.Status.Err ?? 'no node was found for it') : '';
-    return { Task: `${name}.${task.Slot ?? this.#nodeName(task)}`, Node, Reason };
+    const Volumes = claimsOfTask(this.#view, task);
+    return {
+      Task: `${name}.${task.Slot ?? this.#nodeName(task)}`,
+      Node,
+      Reason,
+      ...(Volumes.length > 0 && { Volumes }),
+    };
   }
 
   #nodeName(task: Task): string {

@@ -5,12 +5,18 @@
  * INCREMENTAL ones, each of which names the message that it applies to. Secrets and configs are sent with the first
  * task that uses them and removed with the last. The work is proportional to the number of changed tasks.
  */
+
 import type { AssignmentChange__Output as WireChange } from '../../proto/generated/docker/swarmkit/v1/AssignmentChange.ts';
 import type { AssignmentsMessage__Output as WireAssignments } from '../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
 import type { ConfigId, NodeId, SecretId, TaskId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
+import { hasCapability } from '../../proto/options/agent-capabilities.ts';
+import { isSlotPin } from '../../proto/options/volume-mounts.ts';
+import type { TaskVolume } from '../../proto/volumes/task-volumes.ts';
 import type { View } from '../model/view.ts';
+import { volumesOfTask } from '../model/volumes/claims.ts';
+import { refusalOn } from '../model/volumes/wait-reasons.ts';
 import { forStockEngine } from './messages/container-spec.ts';
 import { isStockEngine } from './messages/node-messages.ts';
 import { wireFile } from './messages/object-messages.ts';
@@ -108,14 +114,16 @@ export class AssignmentSet {
     this.#acquire(view, dependencies, id, changes);
     if (before !== undefined) this.#release(before, id, changes, dependencies);
     if (before !== undefined && !matters(before.task, task)) return;
+    const node = view.get('node', this.#nodeId);
+    const checksVolumes = node !== undefined && hasCapability(node.Description.Engine.Labels, 'volumes');
     const message = wireTask({
       task,
       revision,
       service: view.get('service', task.ServiceID),
       cluster: view.cluster(),
       network: (networkId) => view.get('network', networkId),
+      volumes: checksVolumes ? volumesToCheck(view, task) : [],
     });
-    const node = view.get('node', this.#nodeId);
     const sent = node !== undefined && isStockEngine(node) ? forStockEngine(message) : message;
     changes.tasks.push({ assignment: { task: sent, item: 'task' }, action: 'UPDATE' });
   }
@@ -147,6 +155,17 @@ export class AssignmentSet {
       changes.touched.set(key, dependency);
     }
   }
+}
+
+/** Read when the task is sent, because a record may have changed since the scheduler placed the task. */
+function volumesToCheck(view: View, task: Task): TaskVolume[] {
+  return volumesOfTask(view, task)
+    .filter(({ Spec }) => !isSlotPin(Spec.Name))
+    .map((volume) => {
+      const { Spec, ID: id, Generation: generation, Seen: expected } = volume;
+      const refusal = refusalOn(view, volume, task.NodeID);
+      return { name: Spec.Name, id, generation, ...(expected && { expected }), ...(refusal && { refusal }) };
+    });
 }
 
 /** A task is sent to its node from its assignment until it is removed or orphaned. */

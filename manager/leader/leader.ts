@@ -3,6 +3,7 @@
  * everything before that, and stop when it no longer leads. They keep no state beyond that: everything is in the
  * store, so that the next leader continues where this one stopped.
  */
+
 import { compareTaskStates } from '../../proto/objects/task-state.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock, Log, Random, Timer } from '../../proto/runtime/runtime.ts';
@@ -26,6 +27,7 @@ import { rebalancer } from '../scheduler/rebalance.ts';
 import { schedulerReconciler } from '../scheduler/scheduler.ts';
 import type { Store } from '../store/store.ts';
 import { UsageCollector } from '../usage/usage-collector.ts';
+import { volumeOwnership } from '../volumes/ownership.ts';
 import { ClockMonitor, type ClockReader } from './clock-monitor.ts';
 import { type LoopOptions, ReconcileLoop } from './reconcile-loop.ts';
 import { isSettledWorker, planRoles } from './role-manager.ts';
@@ -62,6 +64,7 @@ export function decisions(usage: UsageOf): Decisions {
     reconcilers: [
       networkReconciler(),
       ...reconcilers,
+      volumeOwnership,
       autoscaler(usage),
       schedulerReconciler(),
       rebalancer(),

@@ -6,7 +6,7 @@
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change } from './change.ts';
-import { tables } from './tables.ts';
+import { type Kind, tables } from './tables.ts';
 import type { View } from './view.ts';
 
 /** The first release with each feature version. A new version also needs its number in link-version.ts. */
@@ -24,6 +24,10 @@ export interface OtherManager {
 
 export function featureVersionOf(view: Pick<View, 'cluster'>): number {
   return view.cluster()?.FeatureVersion ?? 1;
+}
+
+export function canStore(view: Pick<View, 'cluster'>, kind: Kind): boolean {
+  return tables[kind].since <= featureVersionOf(view);
 }
 
 /** The managers that are not known to support `version`. One that is down may come back with an older release. */

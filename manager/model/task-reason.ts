@@ -13,6 +13,8 @@ import { startingDependencies, unmetDependencies } from './services/dependencies
 import { isRecent } from './stored-time.ts';
 import { slotKey } from './tables.ts';
 import type { View } from './view.ts';
+import { volumeOnNodeOf } from './volumes/location.ts';
+import { ownerDown } from './volumes/wait-reasons.ts';
 
 const defaultStopGraceNs = 10e9;
 
@@ -168,6 +170,8 @@ function unresponsiveNodeReason(view: View, task: Task): string | undefined {
   if (!node) return `node ${task.NodeID} was removed`;
   const { State, RestartingUntil } = node.Status;
   if (State === 'ready') return undefined;
+  const volume = State === 'down' && !isStopRequested(task) && volumeOnNodeOf(view, task);
+  if (volume) return ownerDown(view, volume, node);
   const since = node.Private.DownSince;
   const words = since === undefined ? '' : ` (silent since ${time(since)})`;
   const wish = isStopRequested(task) ? 'to confirm that the task has stopped' : 'to answer';

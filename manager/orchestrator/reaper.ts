@@ -3,6 +3,7 @@
  * removed, task history beyond the limit, tasks on nodes that will not come back, revisions without a use, and empty
  * stacks. Keys say what to check: `slot:…`, `service:…`, `node:…` or `stack:…`.
  */
+
 import { asId, type NodeId, type ServiceId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { type Service, type ServiceRevision, stackLabel, type Task } from '../../proto/objects/objects.ts';
@@ -14,6 +15,9 @@ import type { StoreEvent } from '../model/store-event.ts';
 import { beganAt, type Present } from '../model/stored-time.ts';
 import { slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
+import { volumesOfTask } from '../model/volumes/claims.ts';
+import { mayHaveStarted } from '../model/volumes/last-use.ts';
+import { tasksUsing } from '../model/volumes/users.ts';
 import { isFenced } from './slot/partition-policy.ts';
 import { orphaned, removeTask } from './slot/service-context.ts';
 import { isActive, isAssigned, isOfIteration, isRollingOut, lastActiveTask } from './slot/slot.ts';
@@ -63,6 +67,11 @@ function keysFor(event: StoreEvent, view: View): string[] {
     case 'node':
       if (event.op === 'update' && event.previous?.Status.State === event.object.Status.State) return [];
       return [`node:${event.object.ID}`];
+    case 'volume':
+      if (!event.previous?.IsReserved || (event.op === 'update' && event.object.IsReserved)) return [];
+      return tasksUsing(view, event.object.Spec.Name, event.previous.NodeID).map(
+        (task) => `slot:${slotKey(task)}`,
+      );
     case 'cluster':
       return historyLimit(event.previous) === historyLimit(event.object) ? [] : slotKeys(view);
     default:
@@ -140,7 +149,7 @@ function cleanSlot(view: View, key: string): Change[] {
   const changes: Change[] = [];
   const kept: Task[] = [];
   for (const task of tasks) {
-    if (task.DesiredState === 'remove' && hasStopped(view, task)) changes.push(drop(task));
+    if (task.DesiredState === 'remove' && hasStopped(view, task)) changes.push(...drop(view, task));
     else if (!service && task.DesiredState !== 'remove')
       changes.push(removeTask(task, 'its service was removed'));
     else kept.push(task);
@@ -150,7 +159,7 @@ function cleanSlot(view: View, key: string): Change[] {
     ...surplus(kept, service, historyLimit(view.cluster())),
     ...lostSurplus(view, kept, service),
   ]);
-  return [...changes, ...[...dropped].map(drop)];
+  return [...changes, ...[...dropped].flatMap((task) => drop(view, task))];
 }
 
 /**
@@ -169,8 +178,12 @@ function lostSurplus(view: View, tasks: readonly Task[], service: Service): read
   return lost.slice(0, Math.max(0, lost.length - maximumLostTasks));
 }
 
-function drop(task: Task): Change {
-  return { op: 'remove', kind: 'task', id: task.ID };
+/** A task stays while it is the only evidence that a reserved volume has data. */
+function drop(view: View, task: Task): Change[] {
+  const isEvidence =
+    volumesOfTask(view, task).some(({ IsReserved, NodeID }) => IsReserved && NodeID === task.NodeID) &&
+    mayHaveStarted(task);
+  return isEvidence ? [] : [{ op: 'remove', kind: 'task', id: task.ID }];
 }
 
 /** Whether a task has no container left that its node would have to stop. */

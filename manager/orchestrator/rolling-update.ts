@@ -18,7 +18,7 @@ import { withRecord } from '../model/services/service-changes.ts';
 import { isAttempt, settledAtMs, updateTimes } from '../model/services/update-progress.ts';
 import { beganAt } from '../model/stored-time.ts';
 import { slotsAtATime } from './batching.ts';
-import { isFenced } from './slot/partition-policy.ts';
+import { mustStopFirst } from './slot/partition-policy.ts';
 import { createTask, type ServiceContext, stopTask } from './slot/service-context.ts';
 import { endedByItself, isActive, isPaused, isRollingOut, isServing, lastActiveTask } from './slot/slot.ts';
 import { awaitsStop, type SlotRepair } from './slot/slot-repair.ts';
@@ -89,7 +89,7 @@ function settingsOf(service: Service): Settings {
     monitorMs,
     maxFailureRatio: config.MaxFailureRatio ?? 0,
     failureAction: config.FailureAction || 'pause',
-    isStartFirst: config.Order === 'start-first' && !isFenced(service),
+    isStartFirst: config.Order === 'start-first' && !mustStopFirst(service),
   };
 }
 

@@ -34,7 +34,6 @@ const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | und
   isolation,
   plugins,
   privilegedAgent,
-  volumeNode,
   routingMesh,
   meshProtocols,
   locality,
@@ -96,21 +95,6 @@ function readiness(): NodeFilter {
       [...groupBy(failed, (entry) => unavailability(entry) ?? '')].map(
         ([state, entries]) => `${entries.length} of ${nodes(total)} ${areOrIs(entries.length)} ${state}`,
       ),
-  };
-}
-
-/** A slot with sticky volumes is placed on their node, as long as it is in the cluster. */
-function volumeNode({ view, task }: PlacementRequest): NodeFilter | undefined {
-  const { Home } = task.Private;
-  const node = Home && view.get('node', Home);
-  if (!node) return undefined;
-  const name = node.Description.Hostname || node.ID;
-  return {
-    isStatic: false,
-    passes: (entry) => entry.id === Home,
-    explain: (failed) => [
-      `the volumes of slot ${task.Slot} are on node ${name}, not on ${nodes(failed.length)} (shoal.volume.sticky)`,
-    ],
   };
 }
 

@@ -4,19 +4,22 @@
  */
 
 import { networkKey } from '../../proto/networks/data-plane.ts';
+import type { NewId, NodeId } from '../../proto/objects/ids.ts';
 import type { ServiceSpec, Task } from '../../proto/objects/objects.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Change } from '../model/change.ts';
 import { slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
+import { ownerDown, ownerUnsuitable } from '../model/volumes/wait-reasons.ts';
 import type { NodeFilter } from './filter-types.ts';
 import { LeastLoadedNodes } from './least-loaded.ts';
 import { type Claim, claimOf, type NodeEntry, type NodeTable } from './node-table.ts';
 import { filtersFor, isAvailable, pickGeneric, staticFilterKey } from './placement-filters.ts';
 import { failuresToAvoid, Spread } from './spread.ts';
 import { type LinkedGroups, needsResources, type TaskGroup } from './task-groups.ts';
-import { rejectionReason, unschedulableReason } from './unschedulable-reason.ts';
+import { refusalOf, rejectionReason, unschedulableReason } from './unschedulable-reason.ts';
+import { VolumePlacement } from './volume-placement.ts';
 
 const assignedMessage = 'scheduler assigned task to node';
 const confirmedMessage = 'scheduler confirmed task can run on preassigned node';
@@ -31,17 +34,21 @@ export class PlacementAttempt {
   readonly #view: View;
   readonly #nodes: NodeTable;
   readonly #now: number;
+  readonly #newId: NewId;
   readonly #entries: readonly NodeEntry[];
+  readonly #volumes: VolumePlacement;
   readonly #placed: Placement[] = [];
   readonly #eligible = new Map<string, Set<NodeEntry>>();
   readonly #leastLoaded = new Map<Set<NodeEntry>, LeastLoadedNodes>();
 
   /** `entries` are the nodes to choose from; all by default. `now` in ms since the epoch. */
-  constructor(view: View, nodes: NodeTable, now: number, entries = [...nodes.nodes.values()]) {
+  constructor(view: View, nodes: NodeTable, now: number, newId: NewId, entries = [...nodes.nodes.values()]) {
     this.#view = view;
     this.#nodes = nodes;
     this.#now = now;
     this.#entries = entries;
+    this.#volumes = new VolumePlacement(view, newId);
+    this.#newId = newId;
   }
 
   /** The number of nodes to choose from. */
@@ -68,7 +75,25 @@ export class PlacementAttempt {
    * the number of placed tasks; for the others no node is suitable.
    */
   assign(group: TaskGroup, free: readonly Task[], plane?: string): number {
-    return this.#withReplacedFreed(free[0]!, () => this.#assignFree(group, free, plane));
+    return this.#withReplacedFreed(free[0]!, () => {
+      const task = free[0]!;
+      if (group.volumes.length === 0 && !task.Private.PreferredNode)
+        return this.#assignFree(group, free, plane);
+      const location = this.#volumes.locate(group, task);
+      if (location.kind === 'blocked') return 0;
+      const entries = this.#entriesOf(plane);
+      if (location.kind === 'node')
+        return this.#assignFree(
+          group,
+          free,
+          plane,
+          entries.filter(({ id }) => id === location.nodeId),
+        );
+      const preferred = this.#volumes.preferred(group, task, entries);
+      return (
+        (preferred && this.#assignFree(group, free, plane, preferred)) || this.#assignFree(group, free, plane)
+      );
+    });
   }
 
   /**
@@ -90,16 +115,23 @@ export class PlacementAttempt {
     }
   }
 
-  #assignFree(group: TaskGroup, free: readonly Task[], plane: string | undefined): number {
+  /** `among`: only these nodes of the data plane. */
+  #assignFree(
+    group: TaskGroup,
+    free: readonly Task[],
+    plane: string | undefined,
+    among?: readonly NodeEntry[],
+  ): number {
     const first = free[0]!;
     const filters = this.#filtersOf(group, first);
     if (typeof filters === 'string') return 0;
     const eligible = this.#eligibleFor(group.spec, filters);
     const dynamicFilters = filters.filter((filter) => !filter.isStatic);
-    const placedEvenly = plane === undefined ? this.#assignEvenly(group, free, eligible, dynamicFilters) : 0;
+    const placedEvenly =
+      plane === undefined && !among ? this.#assignEvenly(group, free, eligible, dynamicFilters) : 0;
     if (placedEvenly === free.length) return placedEvenly;
     const spread = new Spread({
-      entries: this.#entriesOf(plane),
+      entries: among ?? this.#entriesOf(plane),
       preferences: group.spec.TaskTemplate.Placement?.Preferences ?? [],
       isEligible: (entry) => eligible.has(entry),
       fits: (entry) => dynamicFilters.every((filter) => filter.passes(entry)),
@@ -118,6 +150,10 @@ export class PlacementAttempt {
     if (typeof filters === 'string') return filters;
     return this.#withReplacedFreed(task, () => {
       if (task.NodeID === undefined) {
+        const location = this.#volumes.locate(group, task);
+        if (location.kind === 'blocked') return location.reason;
+        if (location.kind === 'node')
+          return this.#ownerReason(location.name, location.nodeId, filters, plane);
         const among = plane === undefined ? undefined : this.#entriesOf(plane);
         return unschedulableReason(this.#entries, filters) ?? (among && unschedulableReason(among, filters));
       }
@@ -126,6 +162,17 @@ export class PlacementAttempt {
         ? rejectionReason(entry, filters)
         : `its node ${task.NodeID} is not in the cluster any more`;
     });
+  }
+
+  #ownerReason(name: string, id: NodeId, filters: readonly NodeFilter[], plane?: string): string | undefined {
+    const entry = this.#nodes.nodes.get(id);
+    if (!entry) return undefined;
+    if (entry.node.Status.State === 'down') return ownerDown(this.#view, name, entry.node);
+    const otherPlane = this.#entriesOf(plane).includes(entry)
+      ? undefined
+      : 'its networks don’t reach this node';
+    const refusal = refusalOf(entry, filters) ?? otherPlane;
+    return refusal && ownerUnsuitable(this.#view, name, entry.node, refusal);
   }
 
   /** Whether the task could start on the node of another task of its slot if that one had stopped. */
@@ -202,7 +249,7 @@ export class PlacementAttempt {
 
   /** The number of the groups' tasks that fit on `entries`. */
   #countOn(entries: NodeEntry[], groups: readonly TaskGroup[]): number {
-    const attempt = new PlacementAttempt(this.#view, this.#nodes, this.#now, entries);
+    const attempt = new PlacementAttempt(this.#view, this.#nodes, this.#now, this.#newId, entries);
     for (const group of groups) {
       const free = freeTasks(group);
       if (free.length > 0) attempt.assign(group, free);
@@ -216,12 +263,14 @@ export class PlacementAttempt {
     const Timestamp = new Date(this.#now).toISOString();
     const assigned: Task['Status'] = { Timestamp, State: 'assigned', Message: assignedMessage };
     const confirmed: Task['Status'] = { Timestamp, State: 'assigned', Message: confirmedMessage };
-    return this.#placed.map(({ task, claim }) => {
+    const assignments = this.#placed.map(({ task, claim }): Change => {
       const fields: Partial<Task> =
         task.NodeID === undefined ? { NodeID: claim.entry.id, Status: assigned } : { Status: confirmed };
       if (claim.generic) fields.AssignedGenericResources = [...claim.generic];
       return { op: 'merge', kind: 'task', id: task.ID, fields };
     });
+    const records = this.#volumes.changes;
+    return records.length === 0 ? assignments : [...records, ...assignments];
   }
 
   takeBack(): void {
@@ -262,6 +311,7 @@ export class PlacementAttempt {
     const claim = claimOf(task, group.demand, entry, generic);
     this.#nodes.take(claim);
     this.#placed.push({ task, claim });
+    if (group.volumes.length > 0) this.#volumes.reserve(group, entry.node);
   }
 }
 

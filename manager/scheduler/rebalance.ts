@@ -7,6 +7,7 @@
  * It runs automatically only for services with the option `shoal.rebalance`, which sets the number of tasks at a
  * time. A key is such a service.
  */
+
 import { asId, type NodeId, type ServiceId, type TaskId } from '../../proto/objects/ids.ts';
 import type { Service, Task } from '../../proto/objects/objects.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
@@ -15,6 +16,7 @@ import { nothing, type Reconciler } from '../model/reconciler-interface.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { modeName } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
+import { claimsOfTask, prefersLastNode } from '../model/volumes/claims.ts';
 import { type Claim, claimOf, isWanted, type NodeEntry, NodeTable } from './node-table.ts';
 import { filtersFor, isAvailable, pickGeneric } from './placement-filters.ts';
 import { failuresToAvoid, labelReader } from './spread.ts';
@@ -45,10 +47,9 @@ export function movesOf(
 ): Move[] {
   const wanted = view.find('task', 'service', service.ID).filter(isWanted);
   const allRunning = wanted.every((task) => task.Status.State === 'running');
-  // A slot with sticky volumes would be placed on the same node again.
-  const hasStickyVolumes = serviceOption(service.Spec.Labels, 'volume.sticky') === true;
-  if (modeName(service.Spec.Mode) !== 'Replicated' || hasStickyVolumes || !allRunning || wanted.length === 0)
-    return [];
+  if (modeName(service.Spec.Mode) !== 'Replicated' || !allRunning || wanted.length === 0) return [];
+  // A slot with data on its node would be placed there again.
+  if (prefersLastNode(service.Spec) || wanted.some((task) => claimsOfTask(view, task).length > 0)) return [];
   const table = existing ?? NodeTable.build(view);
   const moves: Move[] = [];
   const before = new Map<TaskId, Claim>();

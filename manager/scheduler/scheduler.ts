@@ -5,12 +5,15 @@
  * reason for waiting has changed. It does not move tasks that have a node, reserves nothing for later, and has no
  * state except the node table, which follows the store.
  */
+
+import type { NewId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
+import { mayClaim } from '../model/volumes/claims.ts';
 import { isWanted, NodeTable } from './node-table.ts';
 import { SchedulingPass } from './scheduling-pass.ts';
 
@@ -18,8 +21,14 @@ import { SchedulingPass } from './scheduling-pass.ts';
  * The changes for `pending`, tasks in state 'pending' sorted by priority. Tasks that have a node from the start
  * (global services) come first and are only confirmed. `nodes` is left unchanged. `now` in ms since the epoch.
  */
-export function schedule(view: View, pending: readonly Task[], nodes: NodeTable, now: number): Change[] {
-  return new SchedulingPass(view, pending, nodes).next(now, Number.POSITIVE_INFINITY);
+export function schedule(
+  view: View,
+  pending: readonly Task[],
+  nodes: NodeTable,
+  now: number,
+  newId: NewId,
+): Change[] {
+  return new SchedulingPass(view, pending, nodes, newId).next(now, Number.POSITIVE_INFINITY);
 }
 
 const pendingKey = 'pending';
@@ -44,11 +53,11 @@ export function schedulerReconciler(): Reconciler {
       table = NodeTable.build(view);
       return [pendingKey];
     },
-    reconcile(view, _key, now) {
+    reconcile(view, _key, now, newId) {
       const pending = view.find('task', 'state', 'pending');
       if (pending.length === 0) return nothing;
       table ??= NodeTable.build(view);
-      return nextBatch(new SchedulingPass(view, pending, table), now);
+      return nextBatch(new SchedulingPass(view, pending, table, newId), now);
     },
   };
 }
@@ -62,7 +71,10 @@ function nextBatch(pass: SchedulingPass, now: number): Reconciliation {
 function mayUnblock(event: StoreEvent): boolean {
   switch (event.kind) {
     case 'node':
+    case 'volume':
       return true;
+    case 'service':
+      return event.op !== 'create' && (mayClaim(event.object.Spec) || mayClaim(event.previous!.Spec));
     case 'network':
       return event.op !== 'remove' && event.object.IPAMOptions !== event.previous?.IPAMOptions;
     case 'task': {

@@ -5,6 +5,7 @@
  * With 100,000 tasks most of the time is spent on about eight look-ups by id for each task, whose data no longer fits
  * into the processor's caches. Fewer of them is the next step to a faster scheduler.
  */
+import type { NewId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
 import type { Change } from '../model/change.ts';
 import { blockedReason, isBlockedByReplaced } from '../model/services/blocked-replacement.ts';
@@ -41,6 +42,7 @@ const nodesForTask = 64;
 export class SchedulingPass {
   readonly #view: View;
   readonly #nodes: NodeTable;
+  readonly #newId: NewId;
   /** The store's index when the tasks were read. */
   readonly #index: number;
   readonly #parts: readonly Part[];
@@ -57,7 +59,8 @@ export class SchedulingPass {
    * `pending`: tasks in state 'pending' sorted by priority. Tasks that have a node from the start (global services)
    * come first and are only confirmed.
    */
-  constructor(view: View, pending: readonly Task[], nodes: NodeTable) {
+  constructor(view: View, pending: readonly Task[], nodes: NodeTable, newId: NewId) {
+    this.#newId = newId;
     this.#view = view;
     this.#nodes = nodes;
     this.#index = view.index;
@@ -88,7 +91,7 @@ export class SchedulingPass {
    * have been tried, the reasons why the others wait. The node table is left unchanged.
    */
   next(now: number, most: number): Change[] {
-    const attempt = new PlacementAttempt(this.#view, this.#nodes, now);
+    const attempt = new PlacementAttempt(this.#view, this.#nodes, now, this.#newId);
     try {
       let remaining = most;
       while (remaining > 0 && this.#at < this.#parts.length)

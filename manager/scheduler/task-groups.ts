@@ -2,10 +2,12 @@
  * Groups waiting tasks for the scheduler: tasks of one revision, which have the same requirements, form a group, and
  * groups that need a common data plane are linked.
  */
+
 import type { NetworkId, RevisionId } from '../../proto/objects/ids.ts';
 import type { ServiceSpec, Task } from '../../proto/objects/objects.ts';
 import { type Attachment, clusterAttachments, hasAddresses } from '../model/networks/network-attachment.ts';
 import type { View } from '../model/view.ts';
+import { claimsOfSlot } from '../model/volumes/claims.ts';
 import { type Demand, isWanted, type NodeTable } from './node-table.ts';
 import { asksGeneric, filtersFor } from './placement-filters.ts';
 
@@ -16,6 +18,8 @@ export interface TaskGroup {
   readonly demand: Demand;
   readonly asksGeneric: boolean;
   readonly attachments: readonly Attachment[];
+  /** The names of the volumes that decide on the node of each of its tasks. */
+  readonly volumes: readonly string[];
   readonly tasks: Task[];
 }
 
@@ -45,14 +49,15 @@ export function groupByRevision(view: View, pending: readonly Task[], nodes: Nod
     if (!emptyGroups.has(RevisionID)) emptyGroups.set(RevisionID, emptyGroup(view, RevisionID, nodes));
     const template = emptyGroups.get(RevisionID);
     if (!template || !hasAddresses(task, template.attachments)) continue;
-    // A task with sticky volumes, or one that will use the resources of the task that it replaces, forms a group of
-    // its own.
-    const { Home } = task.Private;
+    const volumes = claimsOfSlot(view, task, template.spec);
     const before = needsResources(template) ? task.Private.TakesOver : undefined;
-    const key = Home || before ? `${RevisionID} ${Home} ${task.Slot} ${before}` : RevisionID;
+    // A task that may need a particular node, or will use the resources of the task that it replaces, forms a group of
+    // its own.
+    const isAlone = volumes.length > 0 || task.Private.PreferredNode || before;
+    const key = isAlone ? task.ID : RevisionID;
     const group = groups.get(key);
     if (group) group.tasks.push(task);
-    else groups.set(key, { ...template, tasks: [task] });
+    else groups.set(key, { ...template, volumes, tasks: [task] });
   }
   return [...groups.values()];
 }
@@ -71,6 +76,7 @@ function emptyGroup(view: View, revisionId: RevisionId, nodes: NodeTable): TaskG
     demand: nodes.demandOf(revisionId, spec),
     asksGeneric: asksGeneric(spec),
     attachments: clusterAttachments(view, spec),
+    volumes: [],
     tasks: [],
   };
 }

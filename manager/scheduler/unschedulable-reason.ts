@@ -19,8 +19,14 @@ export function unschedulableReason(
 
 /** Why the given node of a task can't run it; undefined when it can. */
 export function rejectionReason(entry: NodeEntry, filters: readonly NodeFilter[]): string | undefined {
+  const refusal = refusalOf(entry, filters);
+  return refusal && `${nameOf(entry)} cannot take it (${refusal})`;
+}
+
+/** The explanation of the first filter that a node fails; undefined when it passes all. */
+export function refusalOf(entry: NodeEntry, filters: readonly NodeFilter[]): string | undefined {
   const failed = filters.find((filter) => !filter.passes(entry));
-  return failed && `${nameOf(entry)} cannot take it (${explain([[failed, [entry]]], 1)})`;
+  return failed && explain([[failed, [entry]]], 1);
 }
 
 function explain(failures: readonly (readonly [NodeFilter, readonly NodeEntry[]])[], total: number): string {

@@ -52,6 +52,8 @@ export interface TaskPreview {
   readonly Reason: string;
   /** The node of the task that this one replaces. */
   readonly From?: string;
+  /** The volumes, or the pinned slot, that decide on its node. */
+  readonly Volumes?: readonly string[];
 }
 
 /** What changes would do to one service's tasks. */

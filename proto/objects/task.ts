@@ -71,8 +71,9 @@ export interface Task extends Meta<TaskId> {
     Cause?: 'failure' | 'node' | 'update' | 'move';
     /**
      * Why it must leave its node although it runs there; `isUnreachable`: nothing can confirm that it has.
+     * `isForVolume`: the user has moved or replaced its volume, and expects the service to run again afterwards.
      */
-    Eviction?: { Reason: string; isUnreachable?: true };
+    Eviction?: { Reason: string; isUnreachable?: true; isForVolume?: true };
     /** Why it is moved to another node; its replacement is started first, while it still runs. */
     Move?: { Reason: string };
     /** When this task's Status first reached running; ms since the epoch. Kept by the store. */

@@ -24,6 +24,7 @@ import { taskStateOfWire, wireTaskState } from '../../../proto/objects/task-stat
 import { privilegesOf } from '../../../proto/options/privilege-grants.ts';
 import { privilegesLabel } from '../../../proto/options/privileges.ts';
 import { dockerTime, wireGenericResource, wireTimestamp } from '../../../proto/rpc/wire-values.ts';
+import { type TaskVolume, taskVolumesLabel } from '../../../proto/volumes/task-volumes.ts';
 import { withCurrentCredentials } from '../../model/services/pull-credentials.ts';
 import { wireContainerSpec, wireDriver, wireDuration, wireInteger } from './container-spec.ts';
 import { type NetworkOf, wireAttachment, wireMeta, wirePredefined } from './object-messages.ts';
@@ -35,6 +36,7 @@ export interface TaskParts {
   readonly service: Service | undefined;
   readonly cluster: Cluster | undefined;
   readonly network: NetworkOf;
+  readonly volumes?: readonly TaskVolume[];
 }
 
 /** The task as it is sent to its node, with its last stored status. */
@@ -52,7 +54,11 @@ export function wireTask(parts: TaskParts): WireTask {
     node_id: task.NodeID,
     annotations: {
       name: `${revision.Spec.Name}.${task.Slot || task.NodeID || ''}.${task.ID}`,
-      labels: { ...task.Labels, ...privilegesAsLabel(revision.Spec.Labels) },
+      labels: {
+        ...task.Labels,
+        ...privilegesAsLabel(revision.Spec.Labels),
+        ...(parts.volumes?.length ? { [taskVolumesLabel]: JSON.stringify(parts.volumes) } : {}),
+      },
     },
     service_annotations: { name: revision.Spec.Name, labels: { ...revision.Spec.Labels } },
     status: wireTaskStatus(task.Status),

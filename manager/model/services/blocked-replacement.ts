@@ -7,6 +7,7 @@
 import { isIngressPort } from '../../../proto/networks/published-ports.ts';
 import type { ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
+import { exclusiveVolume } from '../../../proto/options/volume-mounts.ts';
 import { modeName } from '../tables.ts';
 import type { View } from '../view.ts';
 
@@ -28,7 +29,7 @@ export function isBlockedByReplaced({ Status }: Task): boolean {
  * first and the service already has a task on every node that it may use; undefined when a node is left.
  */
 export function blockedUpdateWarning(view: View, spec: ServiceSpec): string | undefined {
-  if (spec.UpdateConfig?.Order !== 'start-first') return undefined;
+  if (spec.UpdateConfig?.Order !== 'start-first' || exclusiveVolume(spec)) return undefined;
   const port = spec.EndpointSpec?.Ports?.find((one) => one.PublishedPort && !isIngressPort(one));
   if (!port) return undefined;
   const constraints = parseConstraints(spec.TaskTemplate.Placement?.Constraints);

@@ -4,7 +4,12 @@
  */
 import type { Service, ServiceSpec, Task, Volume } from '../../../proto/objects/objects.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
-import { slotPinName, type VolumeMount, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import {
+  slotPinName,
+  type VolumeMount,
+  volumeMountsOf,
+  writableBinds,
+} from '../../../proto/options/volume-mounts.ts';
 import { modeName, volumeKey } from '../tables.ts';
 import type { View } from '../view.ts';
 
@@ -50,7 +55,19 @@ export function claimsOfSlot(
     const name = mount.nameIn(Slot);
     return isClaimed(mount, name) ? [name] : [];
   });
-  return names.length > 0 ? [...new Set(names)] : sticky ? [pin] : noNames;
+  return [...new Set(isPinned || (sticky && names.length === 0) ? [...names, pin] : names)];
+}
+
+/** False when the service's tasks have no claims, whatever is recorded. */
+export function mayClaim({ Labels, TaskTemplate }: ServiceSpec): boolean {
+  const hasVolume = TaskTemplate.ContainerSpec?.Mounts?.some(({ Type }) => Type === 'volume');
+  return hasVolume || serviceOption(Labels, 'volume.sticky') === true;
+}
+
+/** Every name that a slot could claim, depending on labels, replicas and records. */
+export function possibleClaims({ ID, Spec }: Service, slot: number): string[] {
+  const mounts = volumeMountsOf(Spec, ID).filter(mayBeRecorded);
+  return [...mounts.map(({ nameIn }) => nameIn(slot)), slotPinName(Spec.Name, slot)];
 }
 
 export function mayBeRecorded({ isLocal, scope }: VolumeMount): boolean {
@@ -64,6 +81,12 @@ export function isSingle({ Mode, Labels }: ServiceSpec): boolean {
     return Math.min(ReplicatedJob.MaxConcurrent || 1, ReplicatedJob.TotalCompletions || 1) <= 1;
   const most = serviceOption(Labels, 'autoscale.max') ?? Replicated?.Replicas ?? 1;
   return modeName(Mode) === 'Replicated' && most <= 1;
+}
+
+/** Whether a service's task returns to its last node if it can, because it wrote to a directory of that host. */
+export function prefersLastNode(spec: ServiceSpec): boolean {
+  const hasBind = writableBinds(spec).length > 0;
+  return hasBind && isSingle(spec) && serviceOption(spec.Labels, 'volume.sticky') !== false;
 }
 
 /** A spec doesn't show that a volume was created by hand with a driver or an NFS server. Only nodes know. */

@@ -7,7 +7,7 @@ import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Task } from '../../../proto/objects/objects.ts';
 import { type DrainOrder, serviceOption } from '../../../proto/options/service-options.ts';
 import { modeName } from '../../model/tables.ts';
-import { isFenced, toleratedUntil } from './partition-policy.ts';
+import { mustStopFirst, toleratedUntil } from './partition-policy.ts';
 import { constraintProblem, nodeProblem, type ServiceContext, specOf } from './service-context.ts';
 import { isAssigned, isServing } from './slot.ts';
 
@@ -36,7 +36,7 @@ export function moveOrder(context: ServiceContext, task: Task): DrainOrder {
 
 function requestedOrder({ service }: ServiceContext): DrainOrder | undefined {
   const requested = serviceOption(service.Spec.Labels, 'drain');
-  return requested !== 'at-once' && isFenced(service) ? 'stop-first' : requested;
+  return requested !== 'at-once' && mustStopFirst(service) ? 'stop-first' : requested;
 }
 
 function defaultOrder({ service }: ServiceContext): DrainOrder {

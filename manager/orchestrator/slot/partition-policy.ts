@@ -10,10 +10,13 @@ import type { ClusterNode, Service, ServiceSpec, Task } from '../../../proto/obj
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { defaultGraceMs, isolationHoldMs } from '../../../proto/options/isolation.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
+import { exclusiveVolume } from '../../../proto/options/volume-mounts.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import type { ChangeOf } from '../../model/change.ts';
 import { beganAt } from '../../model/stored-time.ts';
 import { slotKey } from '../../model/tables.ts';
+import { volumeOnNodeOf } from '../../model/volumes/location.ts';
+import { ownerDown } from '../../model/volumes/wait-reasons.ts';
 import { type ServiceContext, specOf } from './service-context.ts';
 import { endedByItself, isActive, isAssigned } from './slot.ts';
 
@@ -33,12 +36,29 @@ export function isFenced(service: Service): boolean {
   return serviceOption(service.Spec.Labels, 'partition.stopOnIsolation') !== undefined;
 }
 
+/** Whether the old task of a slot stops before the new one starts, whatever order the service asks for. */
+export function mustStopFirst(service: Service): boolean {
+  return isFenced(service) || exclusiveVolume(service.Spec, service.ID) !== undefined;
+}
+
+/**
+ * The volume because of which a task stays on its node while that is down: a replacement could only start there, and
+ * would restart a program that may still be running.
+ */
+function keepingVolume({ view }: ServiceContext, task: Task, { Status }: ClusterNode): string | undefined {
+  const hasEnded = Status.HasLeft || Status.HasShutDown || isTerminal(task.Status.State);
+  return hasEnded || task.Private.Eviction ? undefined : volumeOnNodeOf(view, task);
+}
+
 /**
  * The time (ms since the epoch) from which on a task on a node that is down is replaced; infinite for as long as the
  * node is down. It depends on the service's present settings, and on those that the task's agent was sent with the
  * task.
  */
 function replacedAt(context: ServiceContext, task: Task, node: ClusterNode): number {
+  if (keepingVolume(context, task, node) !== undefined) return Number.POSITIVE_INFINITY;
+  // The user has chosen another copy of its volume.
+  if (task.Private.Eviction?.isForVolume) return stoppedByAgentAt(context, task, node) ?? 0;
   const { afterMs } = serviceOption(context.service.Spec.Labels, 'partition');
   const waitMs = Math.max(afterMs, repeatedLossMs(context, task));
   return Math.max(downSince(context, node) + waitMs, stoppedByAgentAt(context, task, node) ?? 0);
@@ -100,7 +120,10 @@ export function explainToleration(
   node: ClusterNode,
   until: number,
 ): TaskMerge[] {
-  const Err = `node ${nodeName(node)} is down${explainWait(context, task, node, until)}`;
+  const volume = keepingVolume(context, task, node);
+  const Err = volume
+    ? ownerDown(context.view, volume, node)
+    : `node ${nodeName(node)} is down${explainWait(context, task, node, until)}`;
   if (isTerminal(task.Status.State) || task.Status.Err === Err) return [];
   const Timestamp = new Date(context.now).toISOString();
   return [{ op: 'merge', kind: 'task', id: task.ID, fields: { Status: { ...task.Status, Timestamp, Err } } }];

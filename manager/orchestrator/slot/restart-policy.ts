@@ -18,7 +18,9 @@ const defaultDelayMs = 5_000;
 export function mayRestart(context: ServiceContext, slotTasks: readonly Task[], task: Task): boolean {
   const policy = policyOf(context, task);
   const condition = policy.Condition || 'any';
-  if (condition === 'none') return false;
+  const isInterrupted =
+    task.Private.Eviction?.isForVolume && !endedByItself(task) && !context.service.JobStatus;
+  if (condition === 'none') return isInterrupted === true;
   // A completed job is not run again.
   const onlyFailures = condition === 'on-failure' || context.service.JobStatus !== undefined;
   if (onlyFailures && task.Status.State === 'complete') return false;

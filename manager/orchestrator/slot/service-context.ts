@@ -11,7 +11,9 @@ import { startingDependencies, unmetDependencies } from '../../model/services/de
 import { dirtyTest } from '../../model/services/dirty-task.ts';
 import { slotKey } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
-import { createdAtMs, goalState, isAssigned, type Slot } from './slot.ts';
+import { claimsOfSlot, prefersLastNode, volumeNamed } from '../../model/volumes/claims.ts';
+import { hasStarted, lastUseInSlot } from '../../model/volumes/last-use.ts';
+import { goalState, isAssigned, type Slot } from './slot.ts';
 
 export interface ServiceContext {
   readonly view: View;
@@ -127,7 +129,7 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
     DesiredState: isHeld ? 'ready' : goalState(service),
     ...(service.JobStatus ? { JobIteration: service.JobStatus.JobIteration } : {}),
     Private: {
-      ...volumeNodeOf(context, place),
+      ...dataNodesOf(context, place),
       ...(isDelayed ? { StartAt: startAt } : {}),
       ...(replaces === undefined ? {} : { Replaces: replaces }),
       ...(takesOver === undefined ? {} : { TakesOver: takesOver }),
@@ -137,24 +139,24 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
   return { op: 'create', kind: 'task', object: task };
 }
 
-/**
- * The node with the volumes of a slot whose volumes are sticky: that of the slot's last task with a node, as long as
- * it is in the cluster. Each task stores it for the next one, because the slot's history is removed earlier.
- */
-export function volumeNodeOf(
+/** The nodes with data of a slot that no record names. Each task keeps them, because the history is removed earlier. */
+export function dataNodesOf(
   { view, service }: Pick<ServiceContext, 'view' | 'service'>,
   { Slot }: Slot['place'],
-): Pick<Task['Private'], 'Home'> {
-  if (Slot === undefined || !serviceOption(service.Spec.Labels, 'volume.sticky')) return {};
-  const tasks = view.find('task', 'slot', slotKey({ ServiceID: service.ID, Slot }));
-  const newest = tasks
-    .filter((task) => view.get('node', task.NodeID ?? task.Private.Home))
-    .reduce<Task | undefined>(
-      (last, task) => (last && createdAtMs(last) > createdAtMs(task) ? last : task),
-      undefined,
-    );
-  const Home = newest && (newest.NodeID ?? newest.Private.Home);
-  return Home === undefined ? {} : { Home };
+): Pick<Task['Private'], 'Home' | 'PreferredNode'> {
+  const { ID: ServiceID, Spec } = service;
+  if (Slot === undefined) return {};
+  const unrecorded = claimsOfSlot(view, { ServiceID, Slot }, Spec).filter((name) => !volumeNamed(view, name));
+  const hasPreference = prefersLastNode(Spec);
+  if (unrecorded.length === 0 && !hasPreference) return {};
+  const tasks = view.find('task', 'slot', slotKey({ ServiceID, Slot }));
+  const Home = unrecorded
+    .map((name) => lastUseInSlot(view, tasks, name))
+    .find((use) => use?.isCertain)?.nodeId;
+  const PreferredNode = tasks
+    .map((task) => (hasStarted(view, task) ? task.NodeID : task.Private.PreferredNode))
+    .findLast((id) => id !== undefined);
+  return { ...(Home && { Home }), ...(hasPreference && PreferredNode && { PreferredNode }) };
 }
 
 /** As stopTask, but has no effect when the replacement has stopped serving before this is committed. */

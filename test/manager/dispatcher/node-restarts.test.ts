@@ -154,6 +154,7 @@ describe('restarts of daemons', () => {
       State: 'down',
       Message: 'its host shuts down',
       Addr: '10.0.0.1',
+      HasShutDown: true,
     });
     await bed.clock.run(10_000);
     assert.equal(bed.state, 'down');

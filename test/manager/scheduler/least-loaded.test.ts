@@ -5,11 +5,11 @@ import { schedule } from '../../../manager/scheduler/scheduler.ts';
 import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { isolationLabel } from '../../../proto/options/isolation.ts';
-import { now, World } from './world.ts';
+import { newId, now, World } from './world.ts';
 
 function run(world: World): void {
   const pending = world.store.find('task', 'state', 'pending');
-  world.apply(schedule(world.store, pending, NodeTable.build(world.store), now));
+  world.apply(schedule(world.store, pending, NodeTable.build(world.store), now, newId));
 }
 
 describe('scheduler: few tasks on many nodes', () => {

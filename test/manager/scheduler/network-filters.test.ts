@@ -10,11 +10,11 @@ import {
 } from '../../../proto/objects/node-labels.ts';
 import type { NodeProblem } from '../../../proto/objects/objects.ts';
 import { agentCapabilities, capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
-import { type NodeOver, now, type SpecOver, World } from './world.ts';
+import { type NodeOver, newId, now, type SpecOver, World } from './world.ts';
 
 function run(world: World): void {
   const pending = world.store.find('task', 'state', 'pending');
-  world.apply(schedule(world.store, pending, NodeTable.build(world.store), now));
+  world.apply(schedule(world.store, pending, NodeTable.build(world.store), now, newId));
 }
 
 /** A stock engine, which has Docker's overlay. */

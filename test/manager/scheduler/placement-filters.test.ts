@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule } from '../../../manager/scheduler/scheduler.ts';
-import { now, type SpecOver, World } from './world.ts';
+import { newId, now, type SpecOver, World } from './world.ts';
 
 function run(world: World): void {
   const pending = world.store.find('task', 'state', 'pending');
-  world.apply(schedule(world.store, pending, NodeTable.build(world.store), now), now);
+  world.apply(schedule(world.store, pending, NodeTable.build(world.store), now, newId), now);
 }
 
 function nodesOf(world: World, service: string): string[] {

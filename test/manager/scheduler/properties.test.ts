@@ -8,7 +8,7 @@ import type { NodeId, TaskId } from '../../../proto/objects/ids.ts';
 import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
 import type { TaskState } from '../../../proto/objects/task-state.ts';
-import { now, World } from './world.ts';
+import { newId, now, World } from './world.ts';
 
 type Merge = { readonly fields: object };
 
@@ -60,7 +60,7 @@ function build(shape: Shape): World {
 }
 
 function runOn(world: World, table = NodeTable.build(world.store)): void {
-  world.apply(schedule(world.store, world.store.find('task', 'state', 'pending'), table, now));
+  world.apply(schedule(world.store, world.store.find('task', 'state', 'pending'), table, now, newId));
 }
 
 function countBy<T>(items: readonly T[], keyOf: (item: T) => string): Map<string, number> {
@@ -120,7 +120,7 @@ describe('scheduler: properties', () => {
           assert.equal(task.Status.State, task.NodeID === undefined ? 'pending' : 'assigned');
         }
         const pending = world.store.find('task', 'state', 'pending');
-        assert.deepEqual(schedule(world.store, pending, NodeTable.build(world.store), now), []);
+        assert.deepEqual(schedule(world.store, pending, NodeTable.build(world.store), now, newId), []);
       }),
     );
   });
@@ -135,7 +135,7 @@ describe('scheduler: properties', () => {
         store.onCommit((commit) => {
           if (commit.kind === 'changed') for (const event of commit.events) table.apply(event, store);
         });
-        const pass = new SchedulingPass(store, store.find('task', 'state', 'pending'), table);
+        const pass = new SchedulingPass(store, store.find('task', 'state', 'pending'), table, newId);
         while (!pass.isOver) {
           const before = contents(table);
           const changes = pass.next(now, most);
@@ -156,7 +156,7 @@ describe('scheduler: properties', () => {
   it('a task that was stopped between two batches is not placed by the next', () => {
     const world = new World().node('h0').service('s');
     const [first, second] = world.waiting('s', 2);
-    const pass = new SchedulingPass(world.store, [first!, second!], NodeTable.build(world.store));
+    const pass = new SchedulingPass(world.store, [first!, second!], NodeTable.build(world.store), newId);
     world.apply(pass.next(now, 1));
     world.apply([{ op: 'merge', kind: 'task', id: second!.ID, fields: { DesiredState: 'shutdown' } }]);
     assert.deepEqual(pass.next(now, 1), []);

@@ -7,13 +7,13 @@ import { schedule, schedulerReconciler, tasksAtATime } from '../../../manager/sc
 import type { NetworkId, NodeId, RevisionId, ServiceId } from '../../../proto/objects/ids.ts';
 import { engineIdLabel, engineUnavailableLabel } from '../../../proto/objects/node-labels.ts';
 import { makeRevision } from '../orchestrator/world/objects.ts';
-import { type NodeOver, noIds, now, type SpecOver, World } from './world.ts';
+import { type NodeOver, newId, noIds, now, type SpecOver, World } from './world.ts';
 
 const mebibyte = 2 ** 20;
 
 function run(world: World, at = now): Change[] {
   const pending = world.store.find('task', 'state', 'pending');
-  const changes = schedule(world.store, pending, NodeTable.build(world.store), at);
+  const changes = schedule(world.store, pending, NodeTable.build(world.store), at, newId);
   world.apply(changes, at);
   return changes;
 }

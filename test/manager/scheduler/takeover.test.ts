@@ -5,13 +5,13 @@ import { schedule } from '../../../manager/scheduler/scheduler.ts';
 import { groupByRevision } from '../../../manager/scheduler/task-groups.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
-import { now, type SpecOver, World } from './world.ts';
+import { newId, now, type SpecOver, World } from './world.ts';
 
 const mebibyte = 2 ** 20;
 
 function run(world: World): void {
   const pending = world.store.find('task', 'state', 'pending');
-  world.apply(schedule(world.store, pending, NodeTable.build(world.store), now));
+  world.apply(schedule(world.store, pending, NodeTable.build(world.store), now, newId));
 }
 
 function reserve(MemoryBytes: number): SpecOver {

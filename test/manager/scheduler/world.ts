@@ -111,3 +111,6 @@ export class World {
     );
   }
 }
+
+let ids = 0;
+export const newId = (() => `id${++ids}`) as NewId;

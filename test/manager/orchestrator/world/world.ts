@@ -2,6 +2,7 @@
  * A small cluster for tests: a store, reconcilers that run on its commits, a scheduler that chooses the emptiest
  * node, and agents that the test controls.
  */
+
 import assert from 'node:assert/strict';
 import { WakeQueue } from '../../../../manager/leader/wake-queue.ts';
 import type { Change } from '../../../../manager/model/change.ts';
@@ -13,6 +14,7 @@ import { autoscaler } from '../../../../manager/orchestrator/autoscale.ts';
 import { reconcilers as plain } from '../../../../manager/orchestrator/orchestrator.ts';
 import { isActive } from '../../../../manager/orchestrator/slot/slot.ts';
 import { Store } from '../../../../manager/store/store.ts';
+import { volumeOwnership } from '../../../../manager/volumes/ownership.ts';
 import type { NodeId, RevisionId, ServiceId, TaskId } from '../../../../proto/objects/ids.ts';
 import type { ClusterNode, Service, ServiceSpec, Task } from '../../../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal, type TaskState } from '../../../../proto/objects/task-state.ts';
@@ -38,7 +40,7 @@ export class World {
   #steadySince = this.now;
   /** Tasks' resource usage, as their agents would report it. */
   readonly usage = new Map<string, TaskUsage>();
-  readonly #reconcilers = [...plain, autoscaler((id) => this.usage.get(id))];
+  readonly #reconcilers = [...plain, volumeOwnership, autoscaler((id) => this.usage.get(id))];
   #dirty = this.#reconcilers.map(() => new Set<string>());
 
   constructor(nodes: number | readonly ClusterNode[] = 3) {

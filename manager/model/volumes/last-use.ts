@@ -1,0 +1,77 @@
+/** Finds out from tasks where a volume was used last. That decides where it is as long as it has no record. Pure. */
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import type { Task, Volume } from '../../../proto/objects/objects.ts';
+import { compareTaskStates, isTerminal } from '../../../proto/objects/task-state.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
+import { groupBy } from '../../../proto/runtime/grouping.ts';
+import { slotKey } from '../tables.ts';
+import type { View } from '../view.ts';
+import { claimsOfTask } from './claims.ts';
+import { followersOf, tasksUsing } from './users.ts';
+
+/** How Docker's agents and ours begin the error of a container whose program could not be executed. */
+const startFailure = 'starting container failed';
+
+/** False only when the task's program has certainly not run, and will not without another order. */
+export function mayHaveStarted({ Status, Private, NodeID }: Task): boolean {
+  if (Private.RunningSince !== undefined || Status.State === 'complete') return true;
+  if (NodeID === undefined || Status.State === 'pending' || Status.State === 'rejected') return false;
+  if (Status.State === 'failed') return !Status.Err?.startsWith(startFailure);
+  if (Status.State === 'shutdown' && !Status.ContainerStatus) return false;
+  return Private.History?.some(({ Desired }) => Desired === 'running' || Desired === 'complete') ?? true;
+}
+
+/** Whether a task may have written to its volumes, and no later report can show that it has not. */
+export function hasStarted(view: View, task: Task): boolean {
+  const isFinal = isTerminal(task.Status.State) || !view.get('node', task.NodeID);
+  return task.Private.RunningSince !== undefined || (isFinal && mayHaveStarted(task));
+}
+
+/** Whether a task is on a node, and has not started yet as far as the managers know, but may. */
+function isAboutToStart(task: Task): boolean {
+  const { State } = task.Status;
+  if (compareTaskStates(State, 'assigned') < 0 || isTerminal(State)) return false;
+  return task.DesiredState === 'ready' || mayHaveStarted(task);
+}
+
+/** What became of the tasks for which a volume was reserved. */
+export function reservationState(view: View, { Spec, NodeID }: Volume): 'used' | 'open' | 'unused' {
+  const tasks = tasksUsing(view, Spec.Name, NodeID);
+  if (tasks.some((task) => hasStarted(view, task))) return 'used';
+  return tasks.some(isAboutToStart) ? 'open' : 'unused';
+}
+
+export interface VolumeUse {
+  readonly nodeId: NodeId;
+  /** False while the task may still end without having started. */
+  readonly isCertain: boolean;
+}
+
+/** Where a slot with these tasks, the oldest first, used the volume last; undefined when that node was removed. */
+export function lastUseInSlot(view: View, tasks: readonly Task[], name: string): VolumeUse | undefined {
+  const labels = view.get('service', tasks[0]?.ServiceID)?.Spec.Labels ?? {};
+  const isSticky = serviceOption(labels, 'volume.sticky');
+  const users = isSticky ? tasks : tasks.filter((task) => claimsOfTask(view, task).includes(name));
+  // Each task has the node for the next one, because the slot's history is removed earlier.
+  const certain = users.map((task) => (hasStarted(view, task) ? task.NodeID : task.Private.Home));
+  const certainNode = certain.findLast((id) => id !== undefined);
+  const nodeId = certainNode ?? users.findLast(isAboutToStart)?.NodeID;
+  return nodeId && view.get('node', nodeId) && { nodeId, isCertain: certainNode !== undefined };
+}
+
+/** All tasks of the slots that mount the volume now and run on its node. */
+export function tasksOfFollowers(view: View, name: string): Task[] {
+  return followersOf(view, name).flatMap(({ service: { ID: ServiceID, Spec }, slot }) => {
+    // With `sticky`, only the first slot follows a name that all slots mount.
+    const Slot = slot ?? (serviceOption(Spec.Labels, 'volume.sticky') ? 1 : undefined);
+    return Slot === undefined
+      ? view.find('task', 'service', ServiceID)
+      : view.find('task', 'slot', slotKey({ ServiceID, Slot }));
+  });
+}
+
+/** The last use in each slot that mounts the volume. */
+export function lastUses(view: View, name: string): VolumeUse[] {
+  const slots = groupBy(tasksOfFollowers(view, name), slotKey).values();
+  return [...slots].flatMap((tasks) => lastUseInSlot(view, tasks, name) ?? []);
+}

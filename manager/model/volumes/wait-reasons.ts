@@ -1,0 +1,97 @@
+/** Explains to users why a task waits for a volume, and which commands end the wait. Pure. */
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
+import type { ClusterNode, Task, Volume } from '../../../proto/objects/objects.ts';
+import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import type { View } from '../view.ts';
+import { volumeNamed } from './claims.ts';
+import { nodesWithData, ownerName } from './copies.ts';
+
+interface Place {
+  readonly name: string;
+  readonly nodeId: NodeId;
+}
+
+function nameOf(view: View, id: NodeId): string {
+  const node = view.get('node', id);
+  return node ? nodeName(node) : id;
+}
+
+/** "volume data is on node h1" */
+export function whereabouts(name: string, node: string): string {
+  return isSlotPin(name)
+    ? `slot ${name.slice(name.indexOf(':') + 1)} is pinned (shoal.volume.sticky) to node ${node}`
+    : `volume ${name} is on node ${node}`;
+}
+
+/** The ways to continue when the data of `name` on the node `lostOn` can't be used any more. */
+function waysWithout(view: View, name: string, lostOn: NodeId): string {
+  if (isSlotPin(name)) return `run "shoal volume assign ${name} NODE" to start it elsewhere`;
+  const others = nodesWithData(view, name).filter(({ ID }) => ID !== lostOn);
+  const older = others.map(nodeName).join(', ');
+  return [
+    `restore a backup with "shoal volume restore ${name} --node NODE --force"`,
+    ...(older ? [`use the older copy on ${older} with "shoal volume assign ${name} NODE"`] : []),
+    `or start without the data with "shoal volume assign ${name} NODE --empty"`,
+  ].join(', ');
+}
+
+export function ownerDown(view: View, name: string, node: ClusterNode): string {
+  return `${whereabouts(name, nodeName(node))}, which is down. The task continues when the node is back. If the node is lost, ${waysWithout(view, name, node.ID)}`;
+}
+
+/** `refusal`: why the owner, which is not down, can't run the task. */
+export function ownerUnsuitable(view: View, name: string, node: ClusterNode, refusal: string): string {
+  const place = whereabouts(name, nodeName(node));
+  const move = volumeNamed(view, name)
+    ? `move ${isSlotPin(name) ? 'the slot' : 'the volume'} with "shoal volume move ${name} NODE"`
+    : 'let the task start without its data with the label shoal.volume.sticky=false';
+  const { Availability } = node.Spec;
+  if (Availability === 'active')
+    return `${place}, which cannot take the task (${refusal}). Correct that, or ${move}`;
+  return `${place}, which is ${Availability === 'drain' ? 'drained' : 'paused'}. Run "shoal node update --availability active ${nodeName(node)}", or ${move}`;
+}
+
+export function ownerRemoved(view: View, { Spec: { Name }, Hostname, NodeID }: Volume): string {
+  const rejoin = isSlotPin(Name) ? '' : 'let that machine join again, ';
+  return `${whereabouts(Name, Hostname)}, which was removed from the cluster: ${rejoin}${waysWithout(view, Name, NodeID)}`;
+}
+
+export function damaged(view: View, volume: Volume, damage: 'missing' | 'replaced'): string {
+  const [name, node] = [volume.Spec.Name, ownerName(view, volume)];
+  const ways = waysWithout(view, name, volume.NodeID);
+  return damage === 'missing'
+    ? `volume ${name} is missing on node ${node}, which had its data. Bring it back there, ${ways}`
+    : `volume ${name} on node ${node} is not the one that had the data: it was replaced. Check it with "shoal volume inspect ${name}". Accept it with "shoal volume assign ${name} ${node}", ${ways}`;
+}
+
+export function choice(view: View, name: string, nodes: readonly NodeId[]): string {
+  const names = nodes.map((id) => nameOf(view, id)).sort();
+  return `volume ${name} exists on nodes ${names.join(', ')}, and it is not known which has the right data. Compare their sizes and last changes with "shoal volume inspect ${name}", then choose with "shoal volume assign ${name} NODE"`;
+}
+
+export function apart(view: View, one: Place, other: Place): string {
+  const node = nameOf(view, one.nodeId);
+  return `${whereabouts(one.name, node)}, but ${whereabouts(other.name, nameOf(view, other.nodeId))}. Bring them together with "shoal volume move ${other.name} ${node}"`;
+}
+
+export function operation({ Spec, Operation }: Volume): string {
+  return `volume ${Spec.Name} is ${Operation?.Description}`;
+}
+
+export function release(view: View, volume: Volume): string {
+  return `waiting for the managers to release volume ${volume.Spec.Name}, which no task has used on node ${ownerName(view, volume)}`;
+}
+
+export function removedWriter(view: View, volume: Volume, task: Task): string {
+  const service = view.get('revision', task.RevisionID)?.Spec.Name ?? task.ServiceID;
+  return `waiting for task ${task.ID} of the removed service ${service} to stop on node ${ownerName(view, volume)}, because it uses volume ${volume.Spec.Name}`;
+}
+
+/** Why a task must not run on its node; undefined when it may. */
+export function refusalOn(view: View, volume: Volume, nodeId: NodeId | undefined): string | undefined {
+  if (volume.Operation?.StopsUsers) return operation(volume);
+  return volume.NodeID === nodeId
+    ? undefined
+    : `${whereabouts(volume.Spec.Name, ownerName(view, volume))} now`;
+}

@@ -1,0 +1,66 @@
+/**
+ * The scheduler's part in volumes. In: tasks that claim volumes, and where they are placed. Out: the nodes that such a
+ * task may or should use, and the records of new volumes, which are stored in the entry that assigns their first task.
+ */
+import type { NewId, NodeId } from '../../proto/objects/ids.ts';
+import { type ClusterNode, stackLabel, type Task } from '../../proto/objects/objects.ts';
+import { matchesConstraints, parseConstraints } from '../../proto/options/placement-constraint.ts';
+import type { Change } from '../model/change.ts';
+import { canStore } from '../model/feature-version.ts';
+import type { View } from '../model/view.ts';
+import { volumeNamed } from '../model/volumes/claims.ts';
+import { candidatesFor, locate, type VolumeLocation } from '../model/volumes/location.ts';
+import { newVolume } from '../model/volumes/records.ts';
+import { followersOf, namesPlacedWith } from '../model/volumes/users.ts';
+import type { NodeEntry } from './node-table.ts';
+import type { TaskGroup } from './task-groups.ts';
+
+export class VolumePlacement {
+  /** They create the records. */
+  readonly changes: Change[] = [];
+  readonly #view: View;
+  readonly #newId: NewId;
+  readonly #reservations = new Map<string, NodeId>();
+
+  constructor(view: View, newId: NewId) {
+    this.#view = view;
+    this.#newId = newId;
+  }
+
+  locate({ volumes }: TaskGroup, task: Task): VolumeLocation {
+    return locate(this.#view, task, volumes, this.#reservations);
+  }
+
+  /**
+   * The nodes that are tried first for a task that could run anywhere: those on which the other services with its
+   * volumes can run, too. Undefined when it has no preference.
+   */
+  preferred({ volumes }: TaskGroup, task: Task, entries: readonly NodeEntry[]): NodeEntry[] | undefined {
+    const view = this.#view;
+    const names = volumes.length > 0 ? namesPlacedWith(view, volumes[0]!) : [];
+    const [owner] = names.flatMap((name) => this.#reservations.get(name) ?? candidatesFor(view, name));
+    const nodeId = owner ?? task.Private.PreferredNode;
+    if (nodeId) return entries.filter(({ id }) => id === nodeId);
+    const expressions = names
+      .flatMap((name) => followersOf(view, name))
+      .filter(({ service }) => service.ID !== task.ServiceID)
+      .flatMap(({ service }) => service.Spec.TaskTemplate.Placement?.Constraints ?? []);
+    if (expressions.length === 0) return undefined;
+    const constraints = parseConstraints([...new Set(expressions)]);
+    return entries.filter(({ node }) => matchesConstraints(constraints, node));
+  }
+
+  /** To be called when a task of the group was placed. */
+  reserve({ volumes, spec }: TaskGroup, node: ClusterNode): void {
+    const view = this.#view;
+    for (const name of volumes) {
+      if (this.#reservations.has(name) || volumeNamed(view, name)) continue;
+      // The choice between copies is the user's.
+      if (candidatesFor(view, name).length > 1) continue;
+      this.#reservations.set(name, node.ID);
+      if (!canStore(view, 'volume')) continue;
+      const volume = newVolume(this.#newId(), name, spec.Labels[stackLabel], node);
+      this.changes.push({ op: 'create', kind: 'volume', object: { ...volume, IsReserved: true } });
+    }
+  }
+}

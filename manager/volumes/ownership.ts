@@ -1,0 +1,168 @@
+/**
+ * Keeps the records of volumes true. In: records, tasks, and what nodes report of their volumes. Out: records for
+ * volumes that tasks already use, the end of reservations, and the eviction of tasks that must not use a volume where
+ * they are. A key is a volume's name. Pure.
+ */
+import type { NewId, VolumeId } from '../../proto/objects/ids.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import {
+  type ClusterNode,
+  type Service,
+  stackLabel,
+  type Task,
+  type Volume,
+} from '../../proto/objects/objects.ts';
+import { compareTaskStates, isTerminal } from '../../proto/objects/task-state.ts';
+import { serviceOption } from '../../proto/options/service-options.ts';
+import { isSlotPin } from '../../proto/options/volume-mounts.ts';
+import type { Change } from '../model/change.ts';
+import { canStore } from '../model/feature-version.ts';
+import { nothing, type Reconciler } from '../model/reconciler-interface.ts';
+import type { StoreEvent } from '../model/store-event.ts';
+import type { View } from '../model/view.ts';
+import { claimsOfTask, mayClaim, possibleClaims, volumeNamed } from '../model/volumes/claims.ts';
+import { copyOn, evidenceOn } from '../model/volumes/copies.ts';
+import { lastUses, reservationState, tasksOfFollowers } from '../model/volumes/last-use.ts';
+import { newVolume } from '../model/volumes/records.ts';
+import { followersOf, liveTasksOf, usersOf } from '../model/volumes/users.ts';
+import { refusalOn } from '../model/volumes/wait-reasons.ts';
+
+const noKeys: readonly string[] = [];
+
+export const volumeOwnership: Reconciler = {
+  name: 'volumes',
+  keysFor,
+  allKeys,
+  reconcile(view, name, _now, newId) {
+    if (!canStore(view, 'volume')) return nothing;
+    const volume = volumeNamed(view, name);
+    if (!volume) return { changes: adopt(view, name, newId) };
+    const change = volume.Operation ? undefined : correct(view, volume);
+    return { changes: change ? [change] : evictions(view, volume) };
+  },
+};
+
+function keysFor(event: StoreEvent, view: View): readonly string[] {
+  switch (event.kind) {
+    case 'volume':
+      return [event.object.Spec.Name];
+    case 'task':
+      return claimsOfTask(view, event.object);
+    case 'service': {
+      const versions = [event.object, event.previous ?? event.object];
+      if (event.op === 'update' && event.object.Spec === event.previous?.Spec) return noKeys;
+      return keysForServices(view, versions);
+    }
+    case 'node':
+      return keysForNode(event, view);
+    case 'cluster':
+      return event.object.FeatureVersion === event.previous?.FeatureVersion ? noKeys : allKeys(view);
+    default:
+      return noKeys;
+  }
+}
+
+function allKeys(view: View): string[] {
+  const recorded = view.list('volume').map(({ Spec }) => Spec.Name);
+  return [...recorded, ...keysForServices(view, view.list('service'))];
+}
+
+function keysForServices(view: View, services: readonly Service[]): string[] {
+  const names = services
+    .filter(({ Spec }) => mayClaim(Spec))
+    .flatMap((service) => {
+      const slots = new Set([1, ...view.find('task', 'service', service.ID).map(({ Slot = 1 }) => Slot)]);
+      return [...slots].flatMap((slot) => possibleClaims(service, slot));
+    });
+  return [...new Set(names)];
+}
+
+function keysForNode({ op, object, previous }: Extract<StoreEvent, { kind: 'node' }>, view: View): string[] {
+  const isSame = object.Volumes === previous?.Volumes && object.Status.HasLeft === previous?.Status.HasLeft;
+  if (isSame && op === 'update') return [];
+  const copies = [...(object.Volumes ?? []), ...(previous?.Volumes ?? [])];
+  const owned = view.find('volume', 'node', object.ID).map(({ Spec }) => Spec.Name);
+  return [...owned, ...copies.map(({ Name }) => Name)];
+}
+
+/** Records a volume that tasks use already, if they all use it on one node. */
+function adopt(view: View, name: string, newId: NewId): Change[] {
+  const uses = lastUses(view, name);
+  const node = view.get('node', uses[0]?.nodeId);
+  if (!node || uses.some(({ nodeId }) => nodeId !== node.ID)) return [];
+  const stack = followersOf(view, name)[0]?.service.Spec.Labels[stackLabel];
+  const volume = newVolume(newId<VolumeId>(), name, stack, node);
+  const isUsed = uses.some(({ isCertain }) => isCertain);
+  return [{ op: 'create', kind: 'volume', object: isUsed ? volume : { ...volume, IsReserved: true } }];
+}
+
+/** The next change of a record; undefined when it is right. */
+function correct(view: View, volume: Volume): Change | undefined {
+  const removal: Change = { op: 'remove', kind: 'volume', id: volume.ID };
+  const update = (object: Volume): Change => ({ op: 'update', kind: 'volume', object });
+  if (isDeclined(view, volume.Spec.Name)) return removal;
+  if (volume.IsReserved) {
+    const { IsReserved: _, ...confirmed } = volume;
+    return { used: update(confirmed), unused: removal, open: undefined }[reservationState(view, volume)];
+  }
+  const holder = trueOwner(view, volume);
+  if (holder) {
+    const { Generation } = copyOn(holder, volume.Spec.Name)!.Marker!;
+    return update({ ...volume, NodeID: holder.ID, Hostname: nodeName(holder), Generation, Seen: 'marker' });
+  }
+  const owner = view.get('node', volume.NodeID);
+  const { Seen, ...unseen } = volume;
+  // The marker has the generation for a moment even when the engine then refuses to start the first task.
+  const marker = copyOn(owner, volume.Spec.Name)?.Marker;
+  if (Seen && marker?.ID === volume.ID && marker.Generation === 0) return update(unseen);
+  const evidence = evidenceOn(owner, volume);
+  return evidence && evidence !== Seen && Seen !== 'marker'
+    ? update({ ...volume, Seen: evidence })
+    : undefined;
+}
+
+/** Whether all its users have asked to run anywhere. The record would name an outdated copy once they have moved. */
+function isDeclined(view: View, name: string): boolean {
+  const labels = usersOf(view, name).map(({ service }) =>
+    serviceOption(service.Spec.Labels, 'volume.sticky'),
+  );
+  return labels.length > 0 && labels.every((sticky) => (isSlotPin(name) ? !sticky : sticky === false));
+}
+
+/**
+ * The node that has the data although the record does not say so: the record is from a backup of the cluster that is
+ * older than a move, or the owner's machine has joined again as another node.
+ */
+function trueOwner(view: View, volume: Volume): ClusterNode | undefined {
+  const owner = view.get('node', volume.NodeID);
+  const isOwnerGone = owner === undefined || owner.Status.HasLeft === true;
+  const generationOn = (node: ClusterNode): number => {
+    const marker = copyOn(node, volume.Spec.Name)?.Marker;
+    return marker?.ID === volume.ID ? marker.Generation : 0;
+  };
+  const nodes = view.find('node', 'volume', volume.Spec.Name).filter(({ Status }) => !Status.HasLeft);
+  const newest = Math.max(0, ...nodes.map(generationOn));
+  const holders = nodes.filter((node) => generationOn(node) === newest);
+  const isBetter = newest > volume.Generation || (newest === volume.Generation && isOwnerGone);
+  return isBetter && holders.length === 1 ? holders[0] : undefined;
+}
+
+/** The reconcilers of their services replace evicted tasks, and the replacements wait until the volume is available. */
+function evictions(view: View, volume: Volume): Change[] {
+  const { Name } = volume.Spec;
+  const elsewhere = tasksOfFollowers(view, Name).filter(
+    (task) => task.NodeID !== volume.NodeID && mayRun(task) && claimsOfTask(view, task).includes(Name),
+  );
+  const held = volume.Operation?.StopsUsers ? liveTasksOf(view, volume).filter(mayRun) : [];
+  return [...elsewhere, ...held]
+    .filter(({ Private }) => !Private.Eviction)
+    .map((task) => {
+      const Eviction = { Reason: refusalOn(view, volume, task.NodeID)!, isForVolume: true as const };
+      return { op: 'update', kind: 'task', object: { ...task, Private: { ...task.Private, Eviction } } };
+    });
+}
+
+function mayRun({ Status: { State }, DesiredState }: Task): boolean {
+  const isWanted = DesiredState !== 'shutdown' && DesiredState !== 'remove';
+  return isWanted && compareTaskStates(State, 'assigned') >= 0 && !isTerminal(State);
+}

@@ -1,0 +1,344 @@
+/** Orchestrator, scheduler and the records of volumes together: where tasks with volumes run. */
+import assert from 'node:assert/strict';
+import { reasonOf } from '../../../manager/model/task-reason.ts';
+import { liveTasksOf } from '../../../manager/model/volumes/users.ts';
+import type { Mount, Volume } from '../../../proto/objects/objects.ts';
+import { mount, VolumeWorld } from './volume-world.ts';
+
+const replicas = (Replicas: number) => ({ Mode: { Replicated: { Replicas } } });
+const on = (node: string) => ({ Placement: { Constraints: [`node.hostname==${node}`] } });
+const sticky = (value: boolean) => ({ Labels: { 'shoal.volume.sticky': String(value) } });
+const down = { Status: { State: 'down' as const } };
+const ready = { Status: { State: 'ready' as const } };
+
+describe('manager/volumes/ownership', () => {
+  let world: VolumeWorld;
+
+  /** A database on n1, which the scheduler would not choose again. */
+  function database(over: Parameters<VolumeWorld['add']>[2] = {}): VolumeWorld {
+    world.add('db', [mount('data')], over).run();
+    assert.deepEqual(world.nodes('db'), ['n1']);
+    return world.load('n1');
+  }
+
+  beforeEach(() => {
+    world = new VolumeWorld();
+  });
+
+  afterEach('events have triggered every decision', () => assert.deepEqual(world.settle().unsettled(), []));
+
+  describe('a task returns to the node of its volume', () => {
+    const events: Record<string, () => unknown> = {
+      'an update': () => world.force('db'),
+      'a crash': () => world.report(world.running('db')[0]!.ID, 'failed'),
+      'scaling to 0 and back': () => world.scale('db', 0).runFor(5_000).scale('db', 1),
+      'removal and creation': () =>
+        world
+          .removeService('db')
+          .run()
+          .add('db', [mount('data')]),
+      'a drain': () =>
+        world
+          .setNode('n1', { Spec: { Availability: 'drain' } })
+          .runFor(20_000)
+          .setNode('n1', { Spec: { Availability: 'active' } }),
+      'a reboot': () =>
+        world
+          .setNode('n1', { Status: { State: 'down', HasShutDown: true } })
+          .runFor(20_000)
+          .setNode('n1', ready),
+    };
+    for (const [event, cause] of Object.entries(events)) {
+      it(`after ${event}`, () => {
+        const before = database().running('db')[0]!.ID;
+        cause();
+        world.runFor(20_000);
+        assert.deepEqual(world.nodes('db'), ['n1']);
+        assert.notEqual(world.running('db')[0]!.ID, before);
+      });
+    }
+  });
+
+  it('keeps the task of a node that is down, and says what ends the wait', () => {
+    const [task] = database().running('db');
+    world.setNode('n1', down).runFor(3_600_000, 600_000);
+    assert.deepEqual(
+      world.active('db').map(({ ID }) => ID),
+      [task!.ID],
+    );
+    const expected = /volume data is on node n1, which is down.*"shoal volume assign data NODE --empty"/;
+    assert.match(world.wait('db'), expected);
+    assert.match(reasonOf(world.store, world.task(task!.ID), world.now), expected);
+    assert.deepEqual(world.assign('data', 'n3').run().nodes('db'), ['n3']);
+  });
+
+  it('keeps the record of a removed node, until its machine joins again', () => {
+    database().has('n1', world.marked('data')).run();
+    const copy = world.marked('data');
+    world.removeNode('n1').runFor(10_000);
+    assert.match(world.wait('db'), /volume data is on node n1, which was removed from the cluster/);
+    assert.deepEqual(world.has('n2', { Name: 'data' }).run().nodes('db'), []);
+    assert.deepEqual(world.has('n3', copy).run().nodes('db'), ['n3']);
+  });
+
+  it('follows a newer generation, which a restored backup of the cluster does not know', () => {
+    database().has('n2', world.marked('data', 1)).runFor(1_000);
+    assert.deepEqual([world.nodes('db'), world.volume('data')?.Generation], [['n2'], 2]);
+  });
+
+  it('names the commands for a drained or unsuitable owner', () => {
+    database().force('db', on('n2')).runFor(1_000);
+    assert.match(
+      world.wait('db'),
+      /on node n1, which cannot take the task \(.*constraint.*"shoal volume move data NODE"/,
+    );
+    assert.deepEqual(world.nodes('db'), ['n1'], 'the old task keeps serving');
+    world.setNode('n1', { Spec: { Availability: 'drain' } }).runFor(20_000);
+    assert.match(world.wait('db'), /drained. Run "shoal node update --availability active n1"/);
+  });
+
+  for (const [damage, copies, text] of [
+    ['missing', [], /volume data is missing on node n1/],
+    ['replaced', [{ Name: 'data' }], /volume data on node n1 is not the one that had the data/],
+  ] as const) {
+    it(`waits for the user when the volume is ${damage}`, () => {
+      database().has('n1', world.marked('data')).run().scale('db', 0).run();
+      world
+        .has('n1', ...copies)
+        .scale('db', 1)
+        .run();
+      assert.match(world.wait('db'), text);
+      assert.deepEqual(world.assign('data', 'n1').run().nodes('db'), ['n1']);
+    });
+  }
+
+  describe('a volume without a record', () => {
+    it('is used on the only node that has it', () => {
+      world
+        .has('n3', { Name: 'data' })
+        .load('n3')
+        .add('db', [mount('data')])
+        .run();
+      assert.deepEqual(world.nodes('db'), ['n3']);
+    });
+
+    it('waits for a choice when several nodes have it', () => {
+      world
+        .has('n2', { Name: 'data' })
+        .has('n3', { Name: 'data' })
+        .add('db', [mount('data')])
+        .run();
+      assert.match(world.wait('db'), /volume data exists on nodes n2, n3.*"shoal volume assign data NODE"/);
+      assert.deepEqual(world.assign('data', 'n3').run().nodes('db'), ['n3']);
+    });
+
+    it('stays with its slot until all managers are upgraded, and is then adopted without a restart', () => {
+      world = new VolumeWorld(1);
+      database().force('db').runFor(10_000).has('n2', { Name: 'data' });
+      const running = world.running('db');
+      assert.deepEqual([world.nodes('db'), world.volume('data')], [['n1'], undefined]);
+      world.setFeatureVersion(2).run();
+      assert.deepEqual([world.running('db'), world.volume('data')?.NodeID], [running, 'n1']);
+    });
+
+    it('keeps running tasks on their own copies until the user chooses one', () => {
+      world
+        .add('web', [mount('up')], replicas(2))
+        .run()
+        .add('worker', [mount('up')])
+        .run();
+      assert.match(world.wait('worker'), /volume up exists on nodes n1, n2/);
+      assert.deepEqual(world.load('n1').force('web').runFor(10_000).nodes('web'), ['n1', 'n2']);
+      world.assign('up', 'n2').run();
+      assert.deepEqual([...world.nodes('web'), ...world.nodes('worker')], ['n2', 'n2', 'n2']);
+    });
+  });
+
+  describe('a task that never started', () => {
+    for (const [state, error] of [
+      ['rejected', 'No such image'],
+      ['failed', 'starting container failed: no such file'],
+    ] as const) {
+      it(`claims nothing when it is ${state}`, () => {
+        world
+          .add('db', [mount('data')])
+          .settle()
+          .schedule();
+        assert.equal(world.volume('data')?.IsReserved, true);
+        world.has('n1', world.marked('data', -1)).end(world.active('db')[0]!, state, error);
+        assert.deepEqual(world.force('db', on('n3')).runFor(10_000).nodes('db'), ['n3']);
+      });
+    }
+
+    it('leaves no record when its service is removed', () => {
+      world
+        .add('db', [mount('data')])
+        .settle()
+        .schedule()
+        .removeService('db')
+        .run();
+      assert.deepEqual(world.store.list('volume'), []);
+    });
+
+    it('is not assumed when the node was lost after the order to start', () => {
+      world
+        .add('db', [mount('data')])
+        .settle()
+        .schedule()
+        .setNode('n1', down)
+        .runFor(60_000, 10_000);
+      assert.deepEqual(world.nodes('db'), []);
+      world.removeService('db').removeNode('n1').run();
+      assert.deepEqual([world.volume('data')?.NodeID, world.volume('data')?.IsReserved], ['n1', undefined]);
+      assert.deepEqual(world.store.list('task'), []);
+    });
+  });
+
+  describe('services that share a volume', () => {
+    it('run together, also several replicas and readers', () => {
+      world
+        .add('web', [mount('up', { ReadOnly: true })], replicas(2))
+        .add('worker', [mount('up')])
+        .run();
+      assert.deepEqual([...world.nodes('web'), ...world.nodes('worker')], ['n1', 'n1', 'n1']);
+    });
+
+    it('run on a node that suits all of them, also through other volumes', () => {
+      world.add('a', [mount('x')]).add('b', [mount('y')]);
+      world.add('c', [mount('x'), mount('y')], { TaskTemplate: on('n3') }).run();
+      assert.deepEqual(
+        ['a', 'b', 'c'].flatMap((name) => world.nodes(name)),
+        ['n3', 'n3', 'n3'],
+      );
+    });
+
+    it('say how to bring volumes of different nodes together', () => {
+      world
+        .add('a', [mount('x')])
+        .add('b', [mount('y')])
+        .run()
+        .add('c', [mount('x'), mount('y')])
+        .run();
+      assert.match(
+        world.wait('c'),
+        /volume x is on node n1, but volume y is on node n2.*"shoal volume move y n1"/,
+      );
+    });
+  });
+
+  it('keeps the owner when the service scales up', () => {
+    assert.deepEqual(database().scale('db', 3).run().nodes('db'), ['n1', 'n1', 'n1']);
+  });
+
+  for (const [what, mounts, over, record] of [
+    ['volumes per slot', [mount('data1{{.Task.Slot}}')], {}, 'data12'],
+    ['shoal.volume.sticky=true and one name', [mount('data')], sticky(true), 'slot:db.2'],
+    ['shoal.volume.sticky=true and no volume', [], sticky(true), 'slot:db.2'],
+  ] as const) {
+    it(`keeps each slot on its node with ${what}`, () => {
+      world.add('db', [...mounts], { ...replicas(3), ...over }).run();
+      assert.deepEqual(world.nodes('db'), ['n1', 'n2', 'n3']);
+      world.scale('db', 0).run().load('n1').scale('db', 3).run();
+      assert.deepEqual(world.nodes('db'), ['n1', 'n2', 'n3']);
+      assert.deepEqual(world.removeNode('n2').runFor(10_000).nodes('db'), ['n1', 'n3']);
+      assert.deepEqual(world.assign(record, 'n3').run().nodes('db'), ['n1', 'n3', 'n3']);
+    });
+  }
+
+  it('gives further slots of a sticky service their own copies', () => {
+    assert.deepEqual(database(sticky(true)).scale('db', 3).run().nodes('db'), ['n1', 'n2', 'n3']);
+  });
+
+  const nfs: Partial<Mount> = {
+    VolumeOptions: { DriverConfig: { Name: 'local', Options: { type: 'nfs' } } },
+  };
+  for (const [what, mounts, over] of [
+    ['shoal.volume.sticky=false', [mount('data')], sticky(false)],
+    ['one name under several replicas', [mount('data')], replicas(2)],
+    ['a network volume', [mount('data', nfs)], {}],
+    ['a network volume that was created by hand', [mount('nfs')], {}],
+    ['a volume that is only read', [mount('data', { ReadOnly: true })], {}],
+    ['an anonymous volume', [mount('')], {}],
+    ['a volume per task', [mount('data-{{.Task.ID}}')], {}],
+    ['a bind mount', [mount('/srv', { Type: 'bind' })], {}],
+  ] as const) {
+    it(`replaces the task of a lost node at once with ${what}`, () => {
+      world
+        .has('n3', { Name: 'nfs', IsExternal: true })
+        .add('s', [...mounts], over)
+        .run();
+      const count = world.nodes('s').length;
+      world.setNode('n1', down).run();
+      assert.equal(world.nodes('s').filter((node) => node !== 'n1').length, count);
+      assert.deepEqual(world.store.list('volume'), []);
+    });
+  }
+
+  it('frees a waiting task as soon as its service gets shoal.volume.sticky=false', () => {
+    database()
+      .setNode('n1', { Spec: { Availability: 'drain' } })
+      .runFor(20_000);
+    world.updateService('db', (spec) => ({ ...spec, ...sticky(false) })).run();
+    assert.deepEqual([world.nodes('db'), world.volume('data')], [['n2'], undefined]);
+  });
+
+  it('prefers the previous node for one replica with a writable bind mount', () => {
+    world
+      .add('db', [mount('/srv', { Type: 'bind' })])
+      .run()
+      .load('n1');
+    assert.deepEqual(world.force('db').runFor(10_000).nodes('db'), ['n1']);
+  });
+
+  describe('one writer', () => {
+    const startFirst = { UpdateConfig: { Order: 'start-first' as const, Parallelism: 1 } };
+    const desired = () =>
+      world
+        .force('db')
+        .settle()
+        .active('db')
+        .map(({ DesiredState }) => DesiredState);
+
+    it('updates with stop-first although the service asks for start-first', () => {
+      database(startFirst);
+      assert.deepEqual(desired(), ['running', 'ready']);
+    });
+
+    it('starts first when the label allows the overlap', () => {
+      database({ ...startFirst, Labels: { 'shoal.volume.overlap': 'true' } });
+      assert.deepEqual(desired(), ['running', 'running']);
+    });
+
+    it('waits for the task of a removed service', () => {
+      const [old] = database().running('db');
+      world
+        .removeService('db')
+        .add('next', [mount('data')])
+        .settle()
+        .schedule();
+      assert.match(
+        world.wait('next'),
+        new RegExp(`task ${old!.ID} of the removed service db to stop on node n1`),
+      );
+      assert.deepEqual(world.run().nodes('next'), ['n1']);
+    });
+
+    it('stops the users for an operation and starts them afterwards, whatever their restart policy', () => {
+      database({ TaskTemplate: { RestartPolicy: { Condition: 'none' } } });
+      const set = (object: Volume) => world.apply([{ op: 'update', kind: 'volume', object }]);
+      const Operation = {
+        ID: 'o',
+        Kind: 'move',
+        StartedAt: '',
+        Description: 'being moved',
+        StopsUsers: true,
+      } as const;
+      set({ ...world.volume('data')!, Operation });
+      assert.deepEqual(liveTasksOf(world.run().store, world.volume('data')!), []);
+      assert.equal(world.wait('db'), 'volume data is being moved');
+      const { Operation: _, ...finished } = world.volume('data')!;
+      set(finished);
+      assert.deepEqual(world.run().nodes('db'), ['n1']);
+    });
+  });
+});
