@@ -3,9 +3,10 @@
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info, ListedNode, NetworkResource } from '../../proto/api/docker.ts';
+import type { ListedVolume, MountWarning } from '../../proto/api/volumes.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import type { Service } from '../../proto/objects/objects.ts';
-import { messageOf } from '../../proto/runtime/errors.ts';
+import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
@@ -13,6 +14,7 @@ import type { ExaminedUser, Finding } from '../diagnosis/finding.ts';
 import { examine, uncheckedNote } from '../diagnosis/findings.ts';
 import { machineFindings, ownAddressFindings } from '../diagnosis/machine-findings.ts';
 import { subnetFindings } from '../diagnosis/subnet-findings.ts';
+import { volumeFindings } from '../diagnosis/volume-findings.ts';
 import { parseChoice } from '../flags/value-parsers.ts';
 import { print, printExact, printNote } from '../output/output.ts';
 
@@ -60,13 +62,15 @@ async function reportOf(client: ApiClient): Promise<Report> {
 }
 
 async function clusterReportOf(client: ApiClient, asked: Promise<Info | undefined>): Promise<Report> {
-  const [nodes, services, checks, users, networks, info] = await Promise.all([
+  const [nodes, services, checks, users, networks, volumes, mountWarnings, info] = await Promise.all([
     client.get<ListedNode[]>('/nodes'),
     client.get<Service[]>('/services'),
     client.get<HostChecks>('/swarm/checks').catch(messageOf),
     // Only admins may list them.
     client.get<ExaminedUser[]>('/users').catch(() => []),
     client.get<NetworkResource[]>('/networks'),
+    client.get<ListedVolume[]>('/swarm/volumes').catch(noneIfMissing),
+    client.get<MountWarning[]>('/swarm/volume-warnings').catch(noneIfMissing),
     asked,
   ]);
   const counted = ({ length }: unknown[], noun: string) => `${length} ${noun}${length === 1 ? '' : 's'}`;
@@ -80,10 +84,17 @@ async function clusterReportOf(client: ApiClient, asked: Promise<Info | undefine
       ),
       ...examine(nodes, services, checks, users),
       ...subnetFindings(nodes, networks),
+      ...volumeFindings(volumes, mountWarnings),
     ],
     scope: `on ${counted(nodes, 'node')} and in ${counted(services, 'service')}`,
     note: uncheckedNote(nodes),
   };
+}
+
+/** For routes that older daemons lack. They refuse an unknown route when the user is no admin. */
+function noneIfMissing(error: unknown): never[] {
+  if (isShoalError(error, 'not-found') || isShoalError(error, 'permission-denied')) return [];
+  throw error;
 }
 
 /** Applies the safe fixes, and reports what is left. */

@@ -26,6 +26,7 @@ import { binarySize, capital, naturalOrder } from '../output/value-text.ts';
 import { UsageError } from '../usage-error.ts';
 import { addDrain } from './service/drain-rebalance.ts';
 import { printWarnings } from './service/service-edit.ts';
+import { noteVolumesLeft, warnOfWaitingServices } from './volume/volume-notes.ts';
 
 /** Adds the noun with its verbs. */
 export function addNodeCommands(program: Command, context: Context): void {
@@ -44,8 +45,12 @@ export function addNodeCommands(program: Command, context: Context): void {
     .option('-f, --force', 'force remove a node that is not down')
     .action((nodes: string[], flags: { force?: boolean }) =>
       forEach(nodes, async (name) => {
-        await context.client().delete(nodePath(name), flags.force ? { force: 'true' } : {});
+        const client = context.client();
+        // The removal reports a name that is not found.
+        const found = await client.get<ListedNode>(nodePath(name)).catch(() => undefined);
+        await client.delete(nodePath(name), flags.force ? { force: 'true' } : {});
         print(name);
+        if (found) await noteVolumesLeft(client, found.ID);
       }),
     );
 }
@@ -275,6 +280,10 @@ function addUpdate(node: Command, context: Context): void {
     .option('--label-rm <key>', 'remove a node label', collect)
     .action(async (name: string, flags: UpdateFlags) => {
       await changeNode(context, name, (spec) => updatedSpec(spec, name, flags));
+      if (flags.availability === 'drain') {
+        const client = context.client();
+        await warnOfWaitingServices(client, (await client.get<ListedNode>(nodePath(name))).ID);
+      }
       print(name);
     });
 }

@@ -2,7 +2,7 @@
 import type { Command, Option } from 'commander';
 
 /** A kind of object whose names the daemon knows. */
-export type NamedKind = 'services' | 'nodes' | 'stacks' | 'secrets' | 'configs' | 'networks';
+export type NamedKind = 'services' | 'nodes' | 'stacks' | 'secrets' | 'configs' | 'networks' | 'volumes';
 
 export type Completion =
   | { readonly kind: 'words'; readonly words: readonly string[] }
@@ -17,6 +17,7 @@ const kindOfArgument: Readonly<Record<string, NamedKind>> = {
   'service=replicas': 'services',
   node: 'nodes',
   stack: 'stacks',
+  volume: 'volumes',
 };
 const kindOfNoun: Readonly<Record<string, NamedKind>> = {
   secret: 'secrets',
@@ -69,6 +70,7 @@ function takesValue(option: Option): boolean {
 }
 
 function valuesOf(option: Option): Completion {
+  if (option.flags.endsWith('<node>')) return { kind: 'names', of: 'nodes' };
   return option.argChoices ? { kind: 'words', words: option.argChoices } : none;
 }
 

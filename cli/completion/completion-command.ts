@@ -42,7 +42,9 @@ interface Named {
 }
 
 async function namesOf(client: ApiClient, kind: NamedKind): Promise<string[]> {
-  const objects = await client.get<readonly Named[] | null>(`/${kind}`);
+  const objects = await client.get<readonly Named[] | null>(
+    kind === 'volumes' ? '/swarm/volumes' : `/${kind}`,
+  );
   return (objects ?? [])
     .flatMap((one) => one.Name ?? one.Spec?.Name ?? one.Description?.Hostname ?? [])
     .sort();

@@ -7,7 +7,7 @@ export interface ExaminedUser {
 }
 
 export interface Finding {
-  /** A node's name, `service NAME`, `user NAME`, or `cluster`. */
+  /** A node's name, `service NAME`, `volume NAME`, `user NAME`, or `cluster`. */
   readonly where: string;
   readonly what: string;
   /** Commands or sentences, one a line. */

@@ -68,7 +68,12 @@ export const optionFlags: readonly ScalarFlag[] = [
   labelFlag(
     '--volume-sticky <true|false>',
     'shoal.volume.sticky',
-    'keep each replica on the node that has its volumes',
+    'true keeps every replica on its node, false lets tasks leave their volumes behind (default: tasks stay with their volumes)',
+  ),
+  labelFlag(
+    '--volume-overlap <true|false>',
+    'shoal.volume.overlap',
+    'let the old and the new container of a replica write to a volume at the same time, as start-first needs',
   ),
   labelFlag(
     '--autoscale-max <count>',

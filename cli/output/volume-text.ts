@@ -1,15 +1,17 @@
 /** Volumes and their copies as text for people. Pure. */
-import type { InspectedVolume, ListedCopy, VolumeSize } from '../../proto/api/volumes.ts';
+
+import type { ListedCopy, ListedVolume, VolumeSize } from '../../proto/api/volumes.ts';
+import { isSlotPin } from '../../proto/options/volume-mounts.ts';
 import { ago, binarySize } from './value-text.ts';
 
 export function sizeText({ Size }: VolumeSize): string {
   return Size === undefined ? 'N/A' : binarySize(Size);
 }
 
-/** `node down`, or the operation: `being moved to node h2`. */
-export function stateText({ State, Operation }: Pick<InspectedVolume, 'State' | 'Operation'>): string {
-  if (State === 'busy' && Operation) return Operation.Description;
-  return State === 'ambiguous' ? 'waits for a choice' : State.replace('-', ' ');
+/** Empty for a pinned slot, which has no data. */
+export function backupText({ Name, Backup }: Pick<ListedVolume, 'Name' | 'Backup'>, nowMs: number): string {
+  if (isSlotPin(Name)) return '';
+  return Backup?.LastSuccess ? ago(Backup.LastSuccess.At, nowMs) : 'never';
 }
 
 /** `1.5GiB, last changed 3 minutes ago`. */

@@ -1,5 +1,5 @@
 /** Requests and responses of /swarm/volumes. Docker's /volumes is about one engine, and stays with that engine. */
-import type { VolumeOperation, VolumeOutcome } from '../objects/volume.ts';
+import type { BackupState, VolumeOperation, VolumeOutcome } from '../objects/volume.ts';
 
 /**
  * - `reserved`: no task has started on it yet.
@@ -38,11 +38,12 @@ export interface ListedVolume extends VolumeSize {
   readonly Generation: number;
   readonly CreatedAt?: string;
   readonly State: VolumeState;
-  /** Why tasks can't use the volume, and the commands that change that. */
-  readonly Problem?: string;
+  /** Why tasks can't use the volume, and the ways to change that. */
+  readonly Problem?: { readonly Message: string; readonly Remedies: readonly string[] };
   readonly Users: readonly ListedVolumeUser[];
   readonly Operation?: VolumeOperation;
   readonly Outcome?: VolumeOutcome;
+  readonly Backup?: BackupState;
 }
 
 /** A service that mounts a volume. */
@@ -83,4 +84,34 @@ export interface ListedCopy extends VolumeSize {
 /** `db` or `db.2`. */
 export function userName({ Service, Slot }: Pick<ListedVolumeUser, 'Service' | 'Slot'>): string {
   return Slot === undefined ? Service : `${Service}.${Slot}`;
+}
+
+/** `node down`, or the operation: `being moved to node h2`. */
+export function stateText({ State, Operation }: Pick<InspectedVolume, 'State' | 'Operation'>): string {
+  if (State === 'busy' && Operation) return Operation.Description;
+  return State === 'ambiguous' ? 'needs a choice' : State.replace('-', ' ');
+}
+
+/** The body of POST /swarm/volumes/NAME/assign. */
+export interface AssignRequest {
+  readonly Node: string;
+  /** Confirms that the node has no copy, so that tasks start without the data. */
+  readonly Empty?: boolean;
+}
+
+export interface AssignResponse {
+  readonly Name: string;
+  readonly Node: string;
+  /** False when the volume already was on that node. */
+  readonly IsChanged: boolean;
+  /** The copies that tasks no longer use. They stay on their nodes. */
+  readonly GivenUp: readonly ListedCopy[];
+  readonly Warnings: readonly string[];
+}
+
+/** An element of GET /swarm/volume-warnings: a service whose mounts don't behave as its spec suggests. */
+export interface MountWarning {
+  readonly Service: string;
+  readonly Message: string;
+  readonly Remedy: string;
 }

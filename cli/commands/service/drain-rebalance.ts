@@ -1,4 +1,5 @@
 /** Maintenance: node drain and service rebalance. */
+
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { ClusterNode, NodeSpec, Service, Task } from '../../../proto/objects/objects.ts';
@@ -6,6 +7,7 @@ import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import type { Context } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
+import { warnOfWaitingServices } from '../volume/volume-notes.ts';
 
 const pollIntervalMs = 250;
 /** Reasons shown for one service's tasks. */
@@ -36,6 +38,7 @@ export function addDrain(node: Command, context: Context): void {
         await client.post(`/nodes/${found.ID}/update`, spec, { version: String(found.Version.Index) });
         return found.ID;
       });
+      await warnOfWaitingServices(client, id);
       if (flags.wait) await waitUntilEmpty(context, id);
       print(name);
     });

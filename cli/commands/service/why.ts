@@ -1,4 +1,5 @@
 /** shoal task why and shoal service why: the history of tasks, and the reasons for their states. */
+
 import type { Command } from 'commander';
 import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
 import type { Context } from '../../client/command-context.ts';
@@ -11,6 +12,7 @@ import {
   printList,
   printNote,
 } from '../../output/output.ts';
+import { printChoices } from '../volume/volume-notes.ts';
 import { addTaskExec } from './task-exec.ts';
 
 type Moment = TaskWhy['Timeline'][number] & { readonly task: string };
@@ -32,6 +34,8 @@ export function addTaskCommands(program: Command, context: Context): void {
       const why = await context.client().get<TaskWhy>(`/tasks/${encodeURIComponent(id)}/why`);
       if (flags.format === 'json') return printExact(JSON.stringify(why, undefined, 2));
       print(headline(why));
+      const [, service, slot] = /^(.+)\.(\d+)$/.exec(why.Name) ?? [];
+      if (service && isOpen(why)) await printChoices(context, service, Number(slot));
       process.stdout.write('\n');
       printTimeline([why], flags.tail);
     },
@@ -48,6 +52,7 @@ export function addServiceWhy(service: Command, context: Context): void {
     if (flags.format === 'json') return printExact(JSON.stringify(why, undefined, 2));
     for (const reason of why.Reasons) print(`${why.Name}: ${reason}`);
     for (const task of why.Tasks.filter(isOpen)) print(headline(task));
+    if (why.Tasks.some(isOpen)) await printChoices(context, why.Name);
     if (why.Reasons.length === 0 && !why.Tasks.some(isOpen))
       print(`${why.Name}: all tasks are in their desired state`);
     process.stdout.write('\n');

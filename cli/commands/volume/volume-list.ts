@@ -1,12 +1,14 @@
 /** shoal volume ls and inspect. */
 import type { Command } from 'commander';
-import { type InspectedVolume, type ListedVolume, userName } from '../../../proto/api/volumes.ts';
+import { type InspectedVolume, type ListedVolume, stateText, userName } from '../../../proto/api/volumes.ts';
 import { type Context, collect, filterQuery, listOptions } from '../../client/command-context.ts';
 import { type InspectFlags, inspect, inspectOptions } from '../../output/inspect.ts';
 import { type Column, type ListOptions, printList, printNote } from '../../output/output.ts';
 import { ago, naturalOrder } from '../../output/value-text.ts';
-import { copyLines, sizeText, stateText } from '../../output/volume-text.ts';
+import { backupText, copyLines, sizeText } from '../../output/volume-text.ts';
 import { getVolume, getVolumes } from './volume-requests.ts';
+
+const labelWidth = 16;
 
 export function addList(volume: Command, context: Context): void {
   const command = listOptions(volume.command('ls').alias('list').description('list the volumes of all nodes'))
@@ -23,7 +25,11 @@ export function addList(volume: Command, context: Context): void {
       volumes.sort((a, b) => naturalOrder(a.Name, b.Name));
       printList(volumes, columns(context.clock.now()), ({ Name }) => Name, flags);
       if (quiet || format) return;
-      for (const { Name, Problem } of volumes) if (Problem) printNote(`Warning: volume ${Name}: ${Problem}`);
+      for (const { Name, Problem } of volumes)
+        if (Problem)
+          printNote(
+            `Warning: volume ${Name}: ${Problem.Message}. See \`shoal volume inspect --pretty ${Name}\``,
+          );
     });
   command.options.find(({ long }) => long === '--quiet')!.description = 'only display volume names';
 }
@@ -38,6 +44,7 @@ function columns(nowMs: number): Column<ListedVolume>[] {
     { heading: 'SIZE', field: 'Size', value: sizeText },
     { heading: 'CHANGED', field: 'ChangedAt', value: (row) => time(row.ChangedAt), hidden: true },
     { heading: 'USERS', field: 'Users', value: (row) => row.Users.map(userName).join(', ') },
+    { heading: 'LAST BACKUP', field: 'LastBackup', value: (row) => backupText(row, nowMs) },
     { heading: 'STATE', field: 'State', value: stateText, raw: (row) => row.State },
   ];
 }
@@ -67,13 +74,17 @@ function pretty(volume: InspectedVolume, nowMs: number): string {
     Stack,
     Node,
     State: stateText(volume),
-    Problem,
+    Problem: Problem && [Problem.Message, ...Problem.Remedies].join(`\n${' '.repeat(labelWidth)}→ `),
     Users: users.join(', ') || 'none',
     'Placed with': PlacedWith.join(', '),
+    'Last backup': backupText(volume, nowMs),
+    'Backup error': volume.Backup?.LastError?.Message,
     'Last operation': outcome,
   };
   return [
-    ...Object.entries(fields).flatMap(([name, value]) => (value ? [`${`${name}:`.padEnd(16)}${value}`] : [])),
+    ...Object.entries(fields).flatMap(([name, value]) =>
+      value ? [`${`${name}:`.padEnd(labelWidth)}${value}`] : [],
+    ),
     ...(Copies.length > 0 ? ['Copies:', ...copyLines(Copies, nowMs)] : []),
   ].join('\n');
 }

@@ -1,6 +1,8 @@
 /** shoal volume: the volumes that the cluster records. In: command lines. Out: requests to /swarm/volumes. */
+
 import type { Command } from 'commander';
 import type { Context } from '../../client/command-context.ts';
+import { addAssign, addVolumeHints } from './volume-changes.ts';
 import { addInspect, addList } from './volume-list.ts';
 
 /** Adds the noun with its verbs. An argument called `volume` or `node` is completed by shells. */
@@ -8,4 +10,6 @@ export function addVolumeCommands(program: Command, context: Context): void {
   const volume = program.command('volume').description('manage the volumes of the cluster');
   addList(volume, context);
   addInspect(volume, context);
+  addAssign(volume, context);
+  addVolumeHints(volume);
 }

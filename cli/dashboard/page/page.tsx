@@ -1,4 +1,5 @@
 /** The dashboard's page. In: the public HTTP API and the address. Out: the views, and requests for the user's actions. */
+
 import { effect, type ReadonlySignal, signal } from '@preact/signals';
 import { type FunctionComponent, render } from 'preact';
 import { notice, openDialog } from './actions/dialog.tsx';
@@ -12,6 +13,7 @@ import { Overview } from './views/overview.tsx';
 import { Jobs, Services, ServiceView } from './views/services.tsx';
 import { Stacks, StackView } from './views/stacks.tsx';
 import { Tasks, TaskView } from './views/tasks.tsx';
+import { Volumes } from './views/volumes.tsx';
 
 interface Section {
   readonly path: string;
@@ -29,6 +31,7 @@ const sections: readonly Section[] = [
   { path: 'tasks', title: 'Tasks', List: Tasks, One: TaskView },
   { path: 'nodes', title: 'Nodes', List: Nodes, One: NodeView },
   { path: 'networks', title: 'Networks', List: Networks },
+  { path: 'volumes', title: 'Volumes', List: Volumes },
   { path: 'secrets', title: 'Secrets', List: Secrets, isOffered: mayDeploy },
   { path: 'audit', title: 'Audit log', List: Audit, isOffered: isAdmin },
 ];

@@ -33,6 +33,8 @@ export const routeRights: Readonly<Record<string, Right>> = {
 
   'GET /swarm/volumes': 'view',
   'GET /swarm/volumes/:name': 'view',
+  'GET /swarm/volume-warnings': 'view',
+  'POST /swarm/volumes/:name/assign': 'deploy',
 
   'GET /nodes': 'view',
   'GET /nodes/:id': 'view',

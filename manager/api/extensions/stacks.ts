@@ -22,6 +22,7 @@ import {
   readStack,
   type StackRequest,
 } from '../validation/cluster-schema.ts';
+import { mountWarningsAfter } from '../validation/mount-warnings.ts';
 import { registryAuthOf, storedCredentials, withCredentials } from '../validation/registry-credentials.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
 import { stackObjectChecks } from '../validation/stack-object-checks.ts';
@@ -93,7 +94,8 @@ async function planDeploy(host: ApiHost, request: Request): Promise<PlannedDeplo
     newId: idMaker(host),
     check: stackObjectChecks(cluster.store),
   });
-  return { cluster, planned: { changes, answer: stackSummaryAnswer(named) } };
+  const warnings = [...named.warnings, ...mountWarningsAfter(cluster.store, changes, services)];
+  return { cluster, planned: { changes, answer: stackSummaryAnswer({ ...named, warnings }) } };
 }
 
 function readCompiled(name: string, { Compiled, Source }: StackRequest): CompiledStack {

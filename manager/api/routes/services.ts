@@ -47,6 +47,7 @@ import {
   versionOf,
 } from '../http/request.ts';
 import { streamList } from '../http/response-stream.ts';
+import { mountWarningsAfter } from '../validation/mount-warnings.ts';
 import { inheritedCredentials, registryAuthOf, withCredentials } from '../validation/registry-credentials.ts';
 import { readServiceSpec } from '../validation/service-schema.ts';
 import { serviceWarnings } from '../validation/service-warnings.ts';
@@ -194,8 +195,9 @@ async function createService(host: ApiHost, request: Request): Promise<{ ID: str
   const { service, changes } = createServiceChanges(spec, host.clock.now(), idMaker(host), {
     by: authorOf(request, cluster),
   });
+  const ofMounts = mountWarningsAfter(cluster.store, changes, [spec]);
   await commit(cluster, changes);
-  const Warnings = [...ignored, ...serviceWarnings(cluster.store, body, read)];
+  const Warnings = [...ignored, ...serviceWarnings(cluster.store, body, read), ...ofMounts];
   return { ID: service.ID, ...(Warnings.length > 0 ? { Warnings } : {}) };
 }
 
@@ -226,7 +228,15 @@ async function planUpdate(host: ApiHost, request: Request): Promise<PlannedUpdat
           ),
         };
   const changes = updateChanges(host, cluster.store, current, update, authorOf(request, cluster));
-  return { cluster, changes, warnings: [...ignored, ...serviceWarnings(cluster.store, body, read)] };
+  const specs = changes.flatMap((one) =>
+    one.kind === 'service' && one.op === 'update' ? [one.object.Spec] : [],
+  );
+  const ofMounts = mountWarningsAfter(cluster.store, changes, specs);
+  return {
+    cluster,
+    changes,
+    warnings: [...ignored, ...serviceWarnings(cluster.store, body, read), ...ofMounts],
+  };
 }
 
 function updateChanges(host: ApiHost, view: View, service: Service, update: ServiceUpdate, by: string) {

@@ -2,6 +2,7 @@
  * Decides whether a caller may make changes. It looks at the changes that would go into the log, not at the request,
  * so the same rules hold for every route. Functions return the reason of a refusal, or undefined.
  */
+
 import type { Caller } from '../../../proto/objects/access.ts';
 import {
   type Network,
@@ -9,6 +10,7 @@ import {
   type ServiceSpec,
   stackLabel,
   type Task,
+  type Volume,
 } from '../../../proto/objects/objects.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { registryOf } from '../../../proto/syntax/image-registry.ts';
@@ -18,6 +20,7 @@ import { withoutNumber } from '../services/config-secret-versions.ts';
 import { referencesOf } from '../services/object-references.ts';
 import { type AnyObject, type Kind, nameOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
+import { usersOf } from '../volumes/users.ts';
 import { hostAccessOfNetwork, hostAccessOfService, type Need } from './grants.ts';
 import { grantFor, hasStack, outsideOfStacks, stackOf, stackOfName } from './ownership.ts';
 
@@ -165,7 +168,7 @@ function volumesOf(spec: ServiceSpec): string[] {
   );
 }
 
-/** Volumes are no objects of the cluster: only their names and the services that mount them say whose they are. */
+/** A volume is the caller's when its name says so, and neither a record nor other stacks' services say otherwise. */
 function isOwnVolume(view: View, caller: Caller, spec: ServiceSpec, source: string): boolean {
   if (caller.Stacks.length === 0) return true;
   const name = source
@@ -173,6 +176,25 @@ function isOwnVolume(view: View, caller: Caller, spec: ServiceSpec, source: stri
     .replace(/\{\{\s*\.(Task\.(Slot|ID)|Node\.(ID|Hostname))\s*\}\}(?!.*_)/g, '');
   // Other templates could yield any name.
   if (name.includes('{{') || !hasStack(caller, stackOfName(view, name))) return false;
+  const isOwn = (service: Service) => hasStack(caller, stackOf(view, 'service', service));
   const users = view.list('service').filter(({ Spec }) => volumesOf(Spec).includes(name));
-  return users.length === 0 || users.some((service) => hasStack(caller, stackOf(view, 'service', service)));
+  if (users.length > 0 && !users.some(isOwn)) return false;
+  // A record outlives the services of its stack. What an admin has given to one of the caller's services stays usable.
+  return recordsOfSource(view, spec, source).every(
+    (volume) =>
+      hasStack(caller, stackOf(view, 'volume', volume)) ||
+      usersOf(view, volume.Spec.Name).some(({ service }) => isOwn(service)),
+  );
+}
+
+/** The records whose names a mount's source may have in some task. */
+function recordsOfSource(view: View, spec: ServiceSpec, source: string): Volume[] {
+  const named = source.replace(/\{\{\s*\.Service\.Name\s*\}\}/g, spec.Name);
+  if (!named.includes('{{')) return view.find('volume', 'name', named);
+  const parts = named.split(/(\{\{.*?\}\})/).map((part) => {
+    if (!part.startsWith('{{')) return part.replace(/\W/g, '\\$&');
+    return part.includes('.Task.Slot') ? '\\d+' : '[^_]+';
+  });
+  const pattern = new RegExp(`^${parts.join('')}$`);
+  return view.list('volume').filter(({ Spec }) => pattern.test(Spec.Name));
 }

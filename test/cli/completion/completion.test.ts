@@ -26,6 +26,8 @@ describe('completion', () => {
       ['stack rm ', 'stacks'],
       ['secret rm ', 'secrets'],
       ['network inspect a ', 'networks'],
+      ['volume assign ', 'volumes'],
+      ['volume assign data ', 'nodes'],
     ] as const) {
       assert.deepEqual(at(line), { kind: 'names', of: kind }, line);
     }

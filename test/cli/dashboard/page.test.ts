@@ -1,6 +1,8 @@
 /** The page in a browser, in states that are hard to bring about with real hosts. */
+
 import assert from 'node:assert/strict';
 import type { Browser, Page } from 'playwright-core';
+import { TestVolumes } from '../../manager/api/extensions/volumes/test-volumes.ts';
 import type { TestApi } from '../../manager/api/host.ts';
 import {
   browserMissing,
@@ -103,5 +105,31 @@ describe('dashboard: the page', function () {
     await show(page, 'stacks/app/history');
     await press('Roll back to 1');
     assert.equal(await submit(), 'web:1');
+  });
+
+  it('lists volumes, also on the pages of their services and nodes, and warns before a drain', async () => {
+    const volumes = new TestVolumes(api);
+    volumes.record('shop_db', 'h1', 'shop');
+    volumes.record('shop_uploads', 'h2', 'shop');
+    const At = new Date(Date.now() - 3 * 3_600_000).toISOString();
+    volumes.changeVolume('shop_db', { Backup: { LastSuccess: { At, Snapshot: 'a1', Bytes: 1 } } });
+    await volumes.create('postgres', ['shop_db']);
+    await volumes.createAmbiguous('queue', 'jobs');
+    volumes.markDown('h2');
+    await show(page, 'volumes');
+    await rowWith(page, 'shop_db', 'ready', 'h1', 'postgres', '3 h ago');
+    await rowWith(page, 'shop_uploads', 'node down');
+    await rowWith(page, 'jobs', 'needs a choice', 'nodes h1, h2 each have');
+    await checkView(page, 'volumes');
+    await page.getByRole('link', { name: 'postgres' }).click();
+    const table = page.getByRole('table', { name: 'volumes' });
+    await page.getByRole('heading', { name: 'postgres' }).waitFor();
+    await table.getByRole('link', { name: 'h1' }).click();
+    await page.getByRole('heading', { name: 'h1' }).waitFor();
+    await rowWith(page, 'shop_db', 'postgres');
+    assert.equal(await table.locator('tbody tr').count(), 1);
+    await press('Drain');
+    await page.getByText('because their volumes are there: postgres.').waitFor();
+    await checkView(page, 'drain-volumes');
   });
 });

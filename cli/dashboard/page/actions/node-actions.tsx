@@ -1,7 +1,9 @@
 /** Drains and activates a node. */
 
 import type { NodeRow } from '../../../../proto/api/overview.ts';
+import { type ListedVolume, userName } from '../../../../proto/api/volumes.ts';
 import type { ClusterNode } from '../../../../proto/objects/objects.ts';
+import { useApi } from '../data/api.ts';
 import { isAdmin, nodes, tasksOn } from '../data/cluster.ts';
 import { counted } from '../data/text.ts';
 import { Action, Dialog } from './dialog.tsx';
@@ -30,6 +32,7 @@ export function NodeActions({ node }: { node: NodeRow }) {
         The node has {counted(tasksOn(node).length, 'task')}. Tasks move to other nodes according to each
         service’s update settings.
       </p>
+      <WaitingServices nodeId={ID} />
     </Dialog>
   );
   const activate = () => (
@@ -47,5 +50,19 @@ export function NodeActions({ node }: { node: NodeRow }) {
       {node.Availability !== 'active' && <Action label="Activate" opens={activate} />}
       {node.Availability !== 'drain' && <Action label="Drain" opens={drain} />}
     </>
+  );
+}
+
+/** The services that can't leave a node, because their volumes are there. */
+function WaitingServices({ nodeId }: { nodeId: string }) {
+  const filters = encodeURIComponent(JSON.stringify({ node: [nodeId] }));
+  const { value = [] } = useApi<ListedVolume[]>(`/swarm/volumes?filters=${filters}`);
+  const users = new Set(value.flatMap(({ Users }) => Users.filter(({ IsBound }) => IsBound).map(userName)));
+  if (users.size === 0) return null;
+  return (
+    <p class="note busy">
+      These services don’t run while the node is drained, because their volumes are there:{' '}
+      {[...users].join(', ')}. Add --move-volumes to the command to move them.
+    </p>
   );
 }

@@ -1,5 +1,7 @@
 /** The state of an object in a word, and how much attention it needs. Pure. */
+
 import type { Rows } from '../../../../proto/api/overview.ts';
+import { stateText, type VolumeState } from '../../../../proto/api/volumes.ts';
 
 /** The most urgent first. */
 const tones = ['bad', 'busy', 'good', 'idle'] as const;
@@ -30,6 +32,15 @@ export function nodeHealth({ State, Availability, Reason }: Rows['node']): Healt
   if (State !== 'ready') return { tone: State === 'down' ? 'bad' : 'busy', word: State };
   if (Reason) return { tone: 'bad', word: 'problem' };
   return Availability === 'active' ? { tone: 'good', word: State } : { tone: 'idle', word: Availability };
+}
+
+export function volumeHealth(State: VolumeState): Health {
+  const usable: Partial<Record<VolumeState, Health['tone']>> = {
+    ready: 'good',
+    reserved: 'idle',
+    busy: 'busy',
+  };
+  return { tone: usable[State] ?? 'bad', word: stateText({ State }) };
 }
 
 export function isJob({ Mode }: Rows['service']): boolean {

@@ -9,6 +9,7 @@ import { Facts, Heading, Missing, Problem } from '../parts/elements.tsx';
 import { healthColumn, linkColumn, Table } from '../parts/table.tsx';
 import { Meter, resources, UsageCharts, useUsage } from '../parts/usage.tsx';
 import { TaskTable } from './tasks.tsx';
+import { VolumesOf } from './volumes.tsx';
 
 function loadColumns(usage: Usage | undefined) {
   return resources.map((resource) => ({
@@ -67,6 +68,7 @@ export function NodeView({ name: id }: { name: string }) {
       <Problem text={node.Reason} />
       <Facts of={{ Role, Availability, Address, Engine, ...load, Labels: labelsText(node.Labels) }} />
       <TaskTable rows={tasksOn(node)} />
+      <VolumesOf node={[id]} />
       <UsageCharts {...usage} />
     </>
   );

@@ -13,6 +13,7 @@ import { type Column, healthColumn, linkColumn, Table, timeColumn } from '../par
 import { resources, UsageOf, useUsage } from '../parts/usage.tsx';
 import { History, Runs } from './history.tsx';
 import { EndedTasks, TaskTable } from './tasks.tsx';
+import { VolumesOf } from './volumes.tsx';
 
 const tasksText = (row: ServiceRow) =>
   isJob(row) ? `${row.Completed}/${row.Desired} completed` : `${row.Running}/${row.Desired}`;
@@ -110,6 +111,7 @@ export function ServiceView({ name }: { name: string }) {
           Tasks: (
             <>
               <TaskTable rows={tasks.value.filter(({ ServiceID }) => ServiceID === ID)} />
+              <VolumesOf service={[ID]} />
               <UsageOf selection={{ service: ID }} />
             </>
           ),

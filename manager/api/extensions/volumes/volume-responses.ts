@@ -4,6 +4,7 @@ import type {
   ListedCopy,
   ListedVolume,
   ListedVolumeUser,
+  VolumeState,
 } from '../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import { type ClusterNode, stackLabel, type Volume } from '../../../../proto/objects/objects.ts';
@@ -24,7 +25,7 @@ export function listedVolumes(view: View): ListedVolume[] {
 }
 
 export function listedVolume(view: View, volume: Volume): ListedVolume {
-  const { ID, Spec, NodeID, Generation, CreatedAt, Operation, Outcome } = volume;
+  const { ID, Spec, NodeID, Generation, CreatedAt, Operation, Outcome, Backup } = volume;
   return {
     ID,
     Name: Spec.Name,
@@ -37,6 +38,7 @@ export function listedVolume(view: View, volume: Volume): ListedVolume {
     Users: listedUsers(view, Spec.Name),
     ...(Operation ? { Operation } : {}),
     ...(Outcome ? { Outcome } : {}),
+    ...(Backup ? { Backup } : {}),
   };
 }
 
@@ -54,41 +56,45 @@ export function inspectedVolume(view: View, name: string): InspectedVolume | und
 function stateOf(view: View, volume: Volume): Pick<ListedVolume, 'State' | 'Problem'> {
   const node = view.get('node', volume.NodeID);
   const [name, owner] = [volume.Spec.Name, ownerName(view, volume)];
+  const failing = (State: VolumeState, Message: string, ...first: string[]) => ({
+    State,
+    Problem: { Message, Remedies: [...first, ...remedies(view, volume, State)] },
+  });
   if (!node) {
-    const Problem = `it is on node ${owner}, which was removed from the cluster. ${remedies(view, volume)}`;
-    return { State: 'node-removed', Problem };
+    const message = `it is on node ${owner}, which was removed from the cluster`;
+    return failing(
+      'node-removed',
+      message,
+      ...(isSlotPin(name) ? [] : ['join that machine to the cluster again']),
+    );
   }
   if (volume.Operation) return { State: 'busy' };
-  if (node.Status.State === 'down') {
-    const Problem = `it is on node ${owner}, which is down. Start that node. If it is lost: ${remedies(view, volume, 'lower')}`;
-    return { State: 'node-down', Problem };
-  }
-  const State = damageOf(view, volume);
-  if (State === 'missing')
-    return { State, Problem: `node ${owner} no longer has it. ${remedies(view, volume)}` };
-  if (State === 'replaced') {
-    const Problem = `node ${owner} has a volume of this name, but not the recorded one: it was removed and created again, or is an older copy. Check it with \`shoal volume inspect ${name}\`, and accept it with \`shoal volume assign ${name} ${owner}\``;
-    return { State, Problem };
+  if (node.Status.State === 'down')
+    return failing('node-down', `it is on node ${owner}, which is down`, `start ${owner}`);
+  const damage = damageOf(view, volume);
+  if (damage === 'missing') return failing(damage, `node ${owner} no longer has it`);
+  if (damage === 'replaced') {
+    const message = `node ${owner} has a volume of this name, but it was created again or is an older copy`;
+    return failing(damage, message, `to use that copy: shoal volume assign ${name} ${owner}`);
   }
   return { State: volume.IsReserved ? 'reserved' : 'ready' };
 }
 
-/** The commands that let the users of a volume run without its present copy. */
-function remedies(view: View, { Spec: { Name }, NodeID }: Volume, first?: 'lower'): string {
-  const other = nodesWithData(view, Name).find(({ ID }) => ID !== NodeID);
-  const ways = isSlotPin(Name)
-    ? [`choose another node with \`shoal volume assign ${Name} NODE\``]
-    : [
-        ...(other
-          ? [
-              `use another copy with \`shoal volume assign ${Name} ${nodeName(other)}\` (\`shoal volume inspect ${Name}\` shows its age)`,
-            ]
-          : []),
-        `restore a backup with \`shoal volume restore ${Name} --node NODE\``,
-        `or start without the data with \`shoal volume assign ${Name} NODE --empty\``,
-      ];
-  const text = ways.join(', ');
-  return first ? text : text[0]!.toUpperCase() + text.slice(1);
+/** The commands that do without the recorded copy of a volume. */
+function remedies(view: View, { Spec: { Name }, NodeID }: Volume, state: VolumeState): string[] {
+  const force = state === 'node-down' || state === 'node-removed' ? '--force ' : '';
+  if (listedUsers(view, Name).length === 0)
+    return [`if it is no longer needed: shoal volume rm ${force}${Name}`];
+  if (isSlotPin(Name)) return [`to use another node: shoal volume assign ${Name} NODE`];
+  const others = nodesWithData(view, Name).filter(({ ID }) => ID !== NodeID);
+  const other = others.length === 1 ? nodeName(others[0]!) : 'NODE';
+  return [
+    ...(others.length > 0
+      ? [`to use another copy (see shoal volume inspect ${Name}): shoal volume assign ${Name} ${other}`]
+      : []),
+    `to restore a backup: shoal volume restore ${Name} --node NODE`,
+    `to start without the data: shoal volume assign ${Name} NODE --empty`,
+  ];
 }
 
 /** The names without a record for which tasks wait because several nodes have data. */
@@ -106,7 +112,13 @@ function ambiguousNames(view: View): string[] {
 
 function ambiguousVolume(view: View, name: string): ListedVolume {
   const nodes = nodesWithData(view, name).map(nodeName).sort().join(', ');
-  const Problem = `nodes ${nodes} each have a volume of this name. Compare them with \`shoal volume inspect ${name}\`, and choose one with \`shoal volume assign ${name} NODE\``;
+  const Problem = {
+    Message: `nodes ${nodes} each have a volume of this name, and its tasks wait until one is chosen`,
+    Remedies: [
+      `to compare them: shoal volume inspect --pretty ${name}`,
+      `to choose one: shoal volume assign ${name} NODE`,
+    ],
+  };
   return { ...withoutRecord(view, name), State: 'ambiguous', Problem };
 }
 

@@ -2,9 +2,12 @@
  * /swarm/volumes: the volumes that the cluster records. In: requests of `shoal volume` and the dashboard. Out: the
  * types of proto/api/volumes.ts, and changes of records. Each operation has a router of its own in this folder.
  */
-import { Router } from 'express';
-import { type ListedVolume, volumeStates } from '../../../../proto/api/volumes.ts';
+
+import { type Request, Router } from 'express';
+import { type AssignRequest, type ListedVolume, volumeStates } from '../../../../proto/api/volumes.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import type { View } from '../../../model/view.ts';
+import { filteredStore } from '../../access/filtered-store.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import {
   checkFilters,
@@ -15,12 +18,15 @@ import {
   valuesOf,
   wordsOf,
 } from '../../http/filters.ts';
-import { managedCluster, pathOf } from '../../http/request.ts';
+import { lookupNode } from '../../http/lookup.ts';
+import { commit, idMaker, jsonBody, managedCluster, pathOf, scopeOf } from '../../http/request.ts';
 import { streamList } from '../../http/response-stream.ts';
+import { mountWarnings } from '../../validation/mount-warnings.ts';
+import { type Assignment, assignmentChanges, assignmentResponse } from './assignment.ts';
 import { volumeNameOf } from './volume-lookup.ts';
 import { inspectedVolume, listedVolumes } from './volume-responses.ts';
 
-const routers: readonly ((host: ApiHost) => Router)[] = [readingRoutes];
+const routers: readonly ((host: ApiHost) => Router)[] = [readingRoutes, assignRoutes];
 
 export function volumeRoutes(host: ApiHost): Router {
   return Router().use(routers.map((routes) => routes(host)));
@@ -40,7 +46,50 @@ function readingRoutes(host: ApiHost): Router {
     if (!volume) throw new ShoalError('not-found', `volume ${name} not found`);
     response.json(volume);
   });
+  routes.get('/swarm/volume-warnings', async (request, response) => {
+    const { store } = await managedCluster(host, request);
+    await streamList(
+      response,
+      store.list('service').flatMap((service) => mountWarnings(store, service)),
+    );
+  });
   return routes;
+}
+
+function assignRoutes(host: ApiHost): Router {
+  return Router().post('/swarm/volumes/:name/assign', async (request, response) => {
+    const { Node, Empty } = readAssignRequest(jsonBody(request));
+    const cluster = await managedCluster(host, request);
+    const { store } = cluster;
+    const assignment: Assignment = {
+      name: volumeNameOf(store, pathOf(request, 'name')),
+      node: lookupNode(cluster, Node),
+      isEmpty: Empty === true,
+      newId: idMaker(host)(),
+      now: host.clock.now(),
+    };
+    const changes = assignmentChanges(store, assignment);
+    const answer = assignmentResponse(visibleStore(cluster, request), assignment, changes);
+    if (changes.length > 0) await commit(cluster, changes);
+    response.json(answer);
+  });
+}
+
+/** A request that changes something decides with all objects, but its messages must not name those of other stacks. */
+function visibleStore({ store }: ManagedCluster, request: Request): View {
+  return filteredStore(store, scopeOf(request).caller, 'reading');
+}
+
+function readAssignRequest(body: unknown): AssignRequest {
+  const { Node, Empty = false, ...unknown } = (body ?? {}) as Record<string, unknown>;
+  if (
+    typeof Node === 'string' &&
+    Node !== '' &&
+    typeof Empty === 'boolean' &&
+    Object.keys(unknown).length === 0
+  )
+    return { Node, Empty };
+  throw new ShoalError('invalid-argument', 'the body must be {"Node": NAME or ID, "Empty": true or false}');
 }
 
 function volumeFilter(cluster: ManagedCluster, filters: Filters): (volume: ListedVolume) => boolean {

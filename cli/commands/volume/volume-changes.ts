@@ -1,0 +1,56 @@
+/** shoal volume assign, and the hint for create. */
+import type { Command } from 'commander';
+import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
+import type { AssignRequest, AssignResponse } from '../../../proto/api/volumes.ts';
+import type { Context } from '../../client/command-context.ts';
+import { print, printNote } from '../../output/output.ts';
+import { contentText } from '../../output/volume-text.ts';
+import { UsageError } from '../../usage-error.ts';
+import { explainOlderDaemon, volumePath } from './volume-requests.ts';
+
+export function addAssign(volume: Command, context: Context): void {
+  volume
+    .command('assign')
+    .description('make the copy on a node the data of a volume, without copying anything')
+    .argument('<volume>')
+    .argument('<node>')
+    .option('--empty', 'start without data on a node that has no copy')
+    .action(async (name: string, node: string, flags: { empty?: boolean }) => {
+      const body: AssignRequest = { Node: node, Empty: flags.empty === true };
+      const { Name, Node, IsChanged, GivenUp, Warnings } = await retryOnConflict(() =>
+        context.client().post<AssignResponse>(`${volumePath(name)}/assign`, body),
+      ).catch(explainOlderDaemon);
+      print(`Volume ${Name} is ${IsChanged ? 'now' : 'already'} on node ${Node}.`);
+      for (const copy of GivenUp) {
+        printNote(
+          `The copy on node ${copy.Node} (${contentText(copy, context.clock.now())}) stays there and is not used. To use it instead: shoal volume assign ${Name} ${copy.Node}`,
+        );
+      }
+      for (const warning of Warnings) printNote(`Warning: ${warning}`);
+    });
+}
+
+/** Docker's verbs that the cluster doesn't have, and what to do instead. */
+const dockerVerbs: Readonly<Record<string, string>> = {
+  create:
+    'a volume is created when the first task that mounts it starts. "shoal volume assign NAME NODE --empty" chooses its node in advance',
+  prune:
+    '"shoal volume rm $(shoal volume ls -q --filter dangling=true)" removes the volumes that no service mounts',
+};
+
+/** Adds the hints; no help lists them. */
+export function addVolumeHints(volume: Command): void {
+  for (const [verb, ours] of Object.entries(dockerVerbs)) {
+    volume
+      .command(verb, { hidden: true })
+      .description(ours)
+      .helpOption(false)
+      .argument('[words...]')
+      .allowUnknownOption()
+      .action(() => {
+        throw new UsageError(
+          `unknown command '${verb}': ${ours}; "docker volume ${verb}" is for this node's engine`,
+        );
+      });
+  }
+}

@@ -1,0 +1,154 @@
+/** Decides what `shoal volume assign` changes: which node's copy is the data of a volume from now on. Pure. */
+import { type AssignResponse, userName } from '../../../../proto/api/volumes.ts';
+import type { VolumeId } from '../../../../proto/objects/ids.ts';
+import { nodeName } from '../../../../proto/objects/node.ts';
+import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
+import { matchesConstraints, parseConstraints } from '../../../../proto/options/placement-constraint.ts';
+import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
+import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { stackOfVolume } from '../../../model/access/ownership.ts';
+import type { Change } from '../../../model/change.ts';
+import type { View } from '../../../model/view.ts';
+import { volumeNamed } from '../../../model/volumes/claims.ts';
+import { copyOn, damageOf, mayHoldData, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
+import { newVolume, nextGeneration } from '../../../model/volumes/records.ts';
+import { followersOf, namesPlacedWith } from '../../../model/volumes/users.ts';
+import { SpeculativeView } from '../../../store/speculative-view.ts';
+import { requireNoOperation } from './volume-lookup.ts';
+import { copiesOf, listedUsers, reportsVolumes } from './volume-responses.ts';
+
+/** The engine's rule for the names of local volumes. */
+const validName = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$/;
+
+export interface Assignment {
+  readonly name: string;
+  readonly node: ClusterNode;
+  readonly isEmpty: boolean;
+  /** For a name without a record. */
+  readonly newId: VolumeId;
+  readonly now: number;
+}
+
+/** Throws when the assignment is refused. */
+export function assignmentChanges(view: View, assignment: Assignment): Change[] {
+  const { name, node, newId, now } = assignment;
+  const volume = volumeNamed(view, name);
+  if (!volume) checkNewName(view, name);
+  // No operation can end without the volume's node.
+  else if (view.get('node', volume.NodeID)) requireNoOperation(volume);
+  if (!isSlotPin(name) && reportsVolumes(node)) checkCopy(view, assignment);
+  if (!volume)
+    return [
+      { op: 'create', kind: 'volume', object: newVolume(newId, name, stackOfVolume(view, name), node) },
+    ];
+  if (volume.NodeID === node.ID && !damageOf(view, volume)) return [];
+  return [{ op: 'update', kind: 'volume', object: nextGeneration(withoutOperation(volume, now), node) }];
+}
+
+function checkNewName(view: View, name: string): void {
+  if (isSlotPin(name) ? followersOf(view, name).length > 0 : validName.test(name)) return;
+  if (isSlotPin(name)) throw new ShoalError('not-found', `volume ${name} not found`);
+  throw new ShoalError(
+    'invalid-argument',
+    `${JSON.stringify(name)} is not a valid name for a volume: use 2 to 255 letters, digits, "_", "." and "-", beginning with a letter or digit`,
+  );
+}
+
+function checkCopy(view: View, { name, node, isEmpty }: Assignment): void {
+  const [copy, host] = [copyOn(node, name), nodeName(node)];
+  const refuse = (message: string): never => {
+    throw new ShoalError('failed-precondition', message);
+  };
+  if (copy?.IsExternal)
+    refuse(
+      `volume ${name} on node ${host} has a driver or a network server, so its data is not tied to a node. Use a constraint to choose the node of its services`,
+    );
+  if (isEmpty && mayHoldData(copy))
+    refuse(
+      `node ${host} has a copy of volume ${name} that may hold data. Leave out --empty to use that copy. To start without it, first run \`docker volume rm ${name}\` on ${host}`,
+    );
+  if (isEmpty || mayHoldData(copy)) return;
+  const volume = volumeNamed(view, name);
+  const owner = view.get('node', volume?.NodeID);
+  const canMove =
+    volume && owner?.Status.State === 'ready' && owner.ID !== node.ID && !damageOf(view, volume);
+  const others = nodesWithData(view, name).map(nodeName).sort();
+  const ways = [
+    ...(canMove ? [`copy the data there with \`shoal volume move ${name} ${host}\``] : []),
+    ...(!canMove && others.length > 0 ? [`choose a node that has one (${others.join(', ')})`] : []),
+    'add --empty to start without data there',
+  ];
+  refuse(`node ${host} has no copy of volume ${name}: ${ways.join(', or ')}`);
+}
+
+function withoutOperation({ Operation, ...volume }: Volume, now: number): Volume {
+  if (!Operation) return volume;
+  const { ID, Kind } = Operation;
+  const reason = 'its node was removed, and the volume was assigned to another node';
+  return { ...volume, Outcome: { ID, Kind, EndedAt: new Date(now).toISOString(), Error: reason } };
+}
+
+/** What the user is told about `changes`, which have not been applied to `view`. */
+export function assignmentResponse(
+  view: View,
+  assignment: Assignment,
+  changes: readonly Change[],
+): AssignResponse {
+  const { name, node, now } = assignment;
+  const after = new SpeculativeView(view);
+  after.apply({ now, changes });
+  const lost = volumeNamed(view, name) ? 'current' : 'unknown';
+  return {
+    Name: name,
+    Node: nodeName(node),
+    IsChanged: changes.length > 0,
+    GivenUp: copiesOf(view, name).filter(({ NodeID, Status }) => NodeID !== node.ID && Status === lost),
+    Warnings: [
+      ...nodeWarnings(assignment),
+      ...constraintWarnings(after, assignment),
+      ...namesPlacedWith(after, name)
+        .slice(1)
+        .flatMap((other) => companionWarnings(after, assignment, other)),
+    ],
+  };
+}
+
+function nodeWarnings({ name, node, isEmpty }: Assignment): string[] {
+  const host = nodeName(node);
+  const { Availability } = node.Spec;
+  const obstacle =
+    node.Status.State === 'down'
+      ? 'is down'
+      : Availability !== 'active' && `has the availability ${Availability}`;
+  const unchecked = `node ${host} does not report its volumes, because it is a stock engine or runs an older shoald. Tasks use its volume ${name} if it has one${isEmpty ? ', even with --empty,' : ''} and otherwise start without data`;
+  return [
+    ...(obstacle ? [`node ${host} ${obstacle}, so tasks that use ${name} wait`] : []),
+    ...(isSlotPin(name) || reportsVolumes(node) ? [] : [unchecked]),
+  ];
+}
+
+function constraintWarnings(view: View, { name, node }: Assignment): string[] {
+  return followersOf(view, name)
+    .filter(({ service }) => listedUsers(view, name).some(({ ServiceID }) => ServiceID === service.ID))
+    .filter(
+      ({ service }) =>
+        !matchesConstraints(parseConstraints(service.Spec.TaskTemplate.Placement?.Constraints), node),
+    )
+    .map(({ service, slot }) => userName({ Service: service.Spec.Name, ...(slot && { Slot: slot }) }))
+    .map(
+      (user) =>
+        `the constraints of ${user} exclude node ${nodeName(node)}, so it waits until they are changed`,
+    );
+}
+
+/** Tasks wait until all of their volumes are on one node. */
+function companionWarnings(view: View, { name, node }: Assignment, other: string): string[] {
+  const volume = volumeNamed(view, other);
+  if (!volume || (volume.NodeID === node.ID && !damageOf(view, volume))) return [];
+  const needsEmpty = reportsVolumes(node) && !mayHoldData(copyOn(node, other));
+  const command = `shoal volume assign ${other} ${nodeName(node)}${needsEmpty ? ' --empty' : ''}`;
+  const where = volume.NodeID === node.ID ? 'is lost too' : `is still on node ${ownerName(view, volume)}`;
+  return [
+    `volume ${other} is mounted together with ${name} and ${where}. Tasks wait until both are on one node: \`${command}\``,
+  ];
+}

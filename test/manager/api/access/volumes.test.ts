@@ -1,0 +1,84 @@
+import assert from 'node:assert/strict';
+import type { ListedVolume } from '../../../../proto/api/volumes.ts';
+import { mountingSpec, TestVolumes, volumeMount } from '../extensions/volumes/test-volumes.ts';
+import type { TestApi } from '../host.ts';
+import { labelsOf, succeeds, TwoStacks } from './two-stacks.ts';
+
+describe('access: volumes', () => {
+  let stacks: TwoStacks;
+  let cluster: TestVolumes;
+  let shop: TestApi;
+  beforeEach(async () => {
+    stacks = await TwoStacks.start();
+    cluster = new TestVolumes(stacks.local);
+    for (const stack of ['shop', 'bank']) cluster.record(`${stack}_data`, 'h1', stack);
+    await cluster.createAmbiguous('bank_queue', 'bank_jobs', { Labels: labelsOf('bank') });
+    shop = await stacks.user({ Stacks: ['shop'] });
+  });
+  afterEach(() => stacks.close());
+
+  const names = async (client: TestApi) =>
+    (await succeeds(client.get('/swarm/volumes'))).json.map(({ Name }: ListedVolume) => Name);
+  const assign = (client: TestApi, name: string) =>
+    client.post(`/swarm/volumes/${name}/assign`, { Node: 'h3', Empty: true });
+  const mount = (client: TestApi, source: string) =>
+    client.post(
+      '/services/create',
+      mountingSpec('shop_new', [volumeMount(source)], { Labels: labelsOf('shop') }),
+    );
+
+  it('a viewer sees all volumes and changes none', async () => {
+    const viewer = await stacks.user({ Name: 'eve', Role: 'view' });
+    assert.deepEqual(await names(viewer), ['shop_data', 'bank_data', 'bank_jobs']);
+    assert.equal((await assign(viewer, 'shop_data')).status, 403);
+  });
+
+  it("another stack's volumes are hidden, and their refusal is that of a name that does not exist", async () => {
+    assert.deepEqual(await names(shop), ['shop_data']);
+    const refusals = ['bank_data', 'bank_jobs', 'bank_none'].map(async (name) => {
+      const answers = [await shop.get(`/swarm/volumes/${name}`), await assign(shop, name)];
+      return answers.map(({ status, text }) => `${status} ${text.replace(name, 'NAME')}`).join();
+    });
+    const [first, ...others] = await Promise.all(refusals);
+    assert.match(first!, /^403 .*,403 /s);
+    assert.deepEqual(others, [first, first]);
+    assert.equal((await shop.get(`/swarm/volumes/${cluster.volume('bank_data').ID}`)).status, 403);
+  });
+
+  it("does not name another stack's users of an own volume, or their volumes", async () => {
+    await cluster.create('bank_reports', ['shop_data', 'bank_data'], {
+      Labels: labelsOf('bank'),
+      Constraints: ['node.hostname==h1'],
+    });
+    assert.doesNotMatch((await succeeds(shop.get('/swarm/volumes/shop_data'))).text, /bank/);
+    assert.doesNotMatch((await succeeds(assign(shop, 'shop_data'))).text, /bank/);
+  });
+
+  it('a grant shows a volume and allows mounting it, but not changing it', async () => {
+    const guest = await stacks.user({ Name: 'guest', Stacks: ['shop'], Grants: ['volume:bank_data'] });
+    assert.deepEqual(await names(guest), ['shop_data', 'bank_data']);
+    await succeeds(mount(guest, 'bank_data'));
+    assert.equal((await assign(guest, 'bank_data')).status, 403);
+  });
+
+  it("refuses to mount another stack's recorded volume, also when its name suggests the own stack", async () => {
+    for (const name of ['shop_old', 'shop_part-2', 'shop_new']) cluster.record(name, 'h2', 'bank');
+    for (const source of ['shop_old', 'shop_part-{{.Task.Slot}}', '{{.Service.Name}}'])
+      assert.match((await mount(shop, source)).json.message, /from outside of its stack/, source);
+    await succeeds(mount(shop, 'shop_other-{{.Task.Slot}}'));
+  });
+
+  it('records who assigned a volume, and its old and new node', async () => {
+    await succeeds(assign(shop, 'shop_data'));
+    const { User, Request, Changes } = stacks.written.at(-1)!;
+    assert.deepEqual([User, Request], ['ci', 'POST /swarm/volumes/shop_data/assign']);
+    assert.deepEqual(Changes, [
+      {
+        Action: 'update',
+        Kind: 'volume',
+        Name: 'shop_data',
+        Difference: ['Node: h1 → h3', 'Generation: 1 → 2'],
+      },
+    ]);
+  });
+});

@@ -1,0 +1,89 @@
+/** Puts nodes with volumes, records and services into the store of a TestApi. No leader runs there. */
+import { volumeNamed } from '../../../../../manager/model/volumes/claims.ts';
+import { newVolume } from '../../../../../manager/model/volumes/records.ts';
+import { newId } from '../../../../../proto/objects/ids.ts';
+import type { ClusterNode, Volume, VolumeCopy } from '../../../../../proto/objects/objects.ts';
+import { capabilitiesLabel } from '../../../../../proto/options/agent-capabilities.ts';
+import { succeeds } from '../../access/two-stacks.ts';
+import { type Answer, type TestApi, type TestHost, testNode, testTask } from '../../host.ts';
+
+export function volumeMount(Source: string, more: object = {}) {
+  return { Type: 'volume', Source, Target: `/${Source.replace(/\W/g, '')}`, ...more };
+}
+
+export function mountingSpec(Name: string, Mounts: readonly object[], fields: object = {}) {
+  const { Constraints = [], ...more } = fields as { Constraints?: string[] };
+  return {
+    Name,
+    TaskTemplate: { ContainerSpec: { Image: 'db:1', Mounts }, Placement: { Constraints } },
+    ...more,
+  };
+}
+
+export class TestVolumes {
+  readonly api: TestApi;
+  readonly host: TestHost;
+
+  /** Adds the workers h1, h2 and h3, which report their volumes. The manager m1 does not. */
+  constructor(api: TestApi) {
+    this.api = api;
+    this.host = api.host;
+    for (const name of ['h1', 'h2', 'h3']) {
+      const object = testNode(newId(this.host.random), name, 'worker');
+      object.Description.Engine.Labels[capabilitiesLabel] = 'volumes';
+      this.host.apply([{ op: 'create', kind: 'node', object }]);
+    }
+  }
+
+  node(name: string): ClusterNode {
+    return this.host.store.list('node').find(({ Description }) => Description.Hostname === name)!;
+  }
+
+  volume(name: string): Volume {
+    return volumeNamed(this.host.store, name)!;
+  }
+
+  changeNode(name: string, fields: Partial<ClusterNode>): void {
+    this.host.apply([{ op: 'merge', kind: 'node', id: this.node(name).ID, fields }]);
+  }
+
+  changeVolume(name: string, fields: Partial<Volume>): void {
+    this.host.apply([{ op: 'merge', kind: 'volume', id: this.volume(name).ID, fields }]);
+  }
+
+  markDown(name: string): void {
+    this.changeNode(name, { Status: { ...this.node(name).Status, State: 'down' } });
+  }
+
+  removeNode(name: string): void {
+    this.host.apply([{ op: 'remove', kind: 'node', id: this.node(name).ID }]);
+  }
+
+  /** The node reports this copy from now on, or none of that name. */
+  report(node: string, Name: string, copy: Omit<VolumeCopy, 'Name'> | 'none' = {}): void {
+    const others = (this.node(node).Volumes ?? []).filter((one) => one.Name !== Name);
+    this.changeNode(node, { Volumes: copy === 'none' ? others : [...others, { Name, ...copy }] });
+  }
+
+  /** A record, and unless it pins a slot, its marked copy. */
+  record(name: string, node: string, stack?: string): void {
+    const object = newVolume(newId(this.host.random), name, stack, this.node(node));
+    this.host.apply([{ op: 'create', kind: 'volume', object }]);
+    if (name.startsWith('slot:') || node === 'm1') return;
+    this.report(node, name, { Marker: { ID: object.ID, Generation: 1 } });
+    this.changeVolume(name, { Seen: 'marker' });
+  }
+
+  create(name: string, volumes: readonly string[], more: object = {}): Promise<Answer> {
+    const mounts = volumes.map((one) => volumeMount(one));
+    return succeeds(this.api.post('/services/create', mountingSpec(name, mounts, more)));
+  }
+
+  /** A service whose task waits, because h1 and h2 both have its volume. */
+  async createAmbiguous(name: string, volume: string, more: object = {}): Promise<void> {
+    for (const node of ['h1', 'h2']) this.report(node, volume);
+    const { NodeID: _, ...task } = testTask(this.host, (await this.create(name, [volume], more)).json.ID);
+    const object = { ...task, Status: { ...task.Status, State: 'pending' as const } };
+    this.host.apply([{ op: 'create', kind: 'task', object }]);
+  }
+}

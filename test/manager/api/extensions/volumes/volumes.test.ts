@@ -1,0 +1,237 @@
+import assert from 'node:assert/strict';
+import type { InspectedVolume, ListedVolume } from '../../../../../proto/api/volumes.ts';
+import { succeeds } from '../../access/two-stacks.ts';
+import { TestApi, testTask } from '../../host.ts';
+import { TestVolumes } from './test-volumes.ts';
+
+describe('API: volumes', () => {
+  let cluster: TestVolumes;
+  beforeEach(async () => {
+    cluster = new TestVolumes(await TestApi.start());
+    cluster.record('data', 'h1', 'shop');
+    await cluster.create('db', ['data']);
+  });
+  afterEach(() => cluster.api.close());
+
+  const list = async (filters: object = {}): Promise<ListedVolume[]> =>
+    (await succeeds(cluster.api.get(`/swarm/volumes?filters=${encodeURIComponent(JSON.stringify(filters))}`)))
+      .json;
+  const inspect = async (name: string): Promise<InspectedVolume> =>
+    (await succeeds(cluster.api.get(`/swarm/volumes/${name}`))).json;
+  const assign = (name: string, Node: string, Empty = false) =>
+    cluster.api.post(`/swarm/volumes/${name}/assign`, { Node, Empty });
+  const moving = { ID: 'op', Kind: 'move', StartedAt: '', Description: 'being moved to node h2' } as const;
+
+  describe('list and inspect', () => {
+    const states: [string, () => void, RegExp | undefined][] = [
+      ['ready', () => {}, undefined],
+      ['reserved', () => cluster.changeVolume('data', { IsReserved: true }), undefined],
+      ['busy', () => cluster.changeVolume('data', { Operation: moving }), undefined],
+      ['node-down', () => cluster.markDown('h1'), /h1, which is down.*start h1.*assign data NODE --empty/],
+      ['node-removed', () => cluster.removeNode('h1'), /h1, which was removed.*restore data --node NODE/],
+      ['missing', () => cluster.report('h1', 'data', 'none'), /h1 no longer has it/],
+      ['replaced', () => cluster.report('h1', 'data'), /created again.*shoal volume assign data h1"/],
+    ];
+    for (const [state, cause, problem] of states) {
+      it(`shows the state ${state}`, async () => {
+        cause();
+        const [{ State, Node, Problem }] = (await list()) as [ListedVolume];
+        assert.deepEqual([State, Node], [state, 'h1']);
+        assert.match(JSON.stringify(Problem) ?? '', problem ?? /^$/);
+      });
+    }
+
+    it('lists a name without a record only while a task waits for a choice', async () => {
+      await cluster.createAmbiguous('queue', 'jobs');
+      for (const node of ['h1', 'h2']) cluster.report(node, 'other');
+      assert.deepEqual(
+        (await list()).map(({ Name, State }) => `${Name} ${State}`),
+        ['data ready', 'jobs ambiguous'],
+      );
+      assert.equal((await inspect('other')).State, 'unrecorded');
+      assert.equal((await cluster.api.get('/swarm/volumes/unknown')).status, 404);
+    });
+
+    it('says of each copy whether it is current, outdated, unused or unknown', async () => {
+      const { ID } = cluster.volume('data');
+      cluster.changeVolume('data', { Generation: 2 });
+      cluster.report('h1', 'data', { Marker: { ID, Generation: 2 } });
+      cluster.report('h2', 'data', { Marker: { ID, Generation: 1 } });
+      cluster.report('h3', 'data');
+      const statuses = async () => (await inspect(ID)).Copies.map(({ Node, Status }) => `${Node} ${Status}`);
+      assert.deepEqual(await statuses(), ['h1 current', 'h2 outdated', 'h3 unknown']);
+      cluster.report('h1', 'data', { Marker: { ID, Generation: 1 } });
+      cluster.report('h3', 'data', { Marker: { ID, Generation: 0 } });
+      assert.deepEqual(await statuses(), ['h1 outdated', 'h2 outdated', 'h3 unused']);
+    });
+
+    it('counts a slot as a user only while the service has that slot', async () => {
+      const { ID } = (
+        await cluster.create('kv', ['kv-{{.Task.Slot}}'], { Mode: { Replicated: { Replicas: 2 } } })
+      ).json;
+      for (const slot of [1, 2, 3]) cluster.record(`kv-${slot}`, 'h2');
+      const unused = async () => (await list({ dangling: ['true'] })).map(({ Name }) => Name);
+      assert.deepEqual(await unused(), ['kv-3']);
+      cluster.host.apply(
+        [1, 3].map((Slot) => ({ op: 'create', kind: 'task', object: testTask(cluster.host, ID, { Slot }) })),
+      );
+      assert.deepEqual(await unused(), ['kv-2']);
+    });
+
+    it('filters, and rejects unknown filters and states', async () => {
+      cluster.record('logs', 'h2');
+      cluster.markDown('h2');
+      const filters = [
+        { name: ['^lo'] },
+        { node: ['h2'] },
+        { state: ['node-down'] },
+        { stack: ['shop'] },
+        { service: ['db'] },
+      ];
+      const found = await Promise.all(filters.map(list));
+      assert.deepEqual(
+        found.map((rows) => rows.map(({ Name }) => Name).join()),
+        ['logs', 'logs', 'logs', 'data', 'data'],
+      );
+      for (const wrong of ['{"size":["1"]}', '{"state":["fine"]}'])
+        assert.equal((await cluster.api.get(`/swarm/volumes?filters=${wrong}`)).status, 400, wrong);
+    });
+
+    it('keeps the reports of nodes out of their responses', async () => {
+      assert.doesNotMatch((await cluster.api.get('/nodes')).text, /"data"/);
+    });
+  });
+
+  describe('assign', () => {
+    const owner = (name = 'data') => `${cluster.volume(name).Hostname} ${cluster.volume(name).Generation}`;
+
+    const refusals: [string, () => void, [string, string, boolean?], RegExp][] = [
+      [
+        'a node without a copy',
+        () => {},
+        ['data', 'h2'],
+        /h2 has no copy.*shoal volume move data h2.*--empty/,
+      ],
+      [
+        'a node without a copy while another has one',
+        () => {
+          cluster.removeNode('h1');
+          cluster.report('h3', 'data');
+        },
+        ['data', 'h2'],
+        /a node that has one \(h3\)/,
+      ],
+      [
+        '--empty on a node with a copy',
+        () => cluster.report('h2', 'data'),
+        ['data', 'h2', true],
+        /Leave out --empty.*docker volume rm data/,
+      ],
+      [
+        'the owner that lost it, without --empty',
+        () => cluster.report('h1', 'data', 'none'),
+        ['data', 'h1'],
+        /h1 has no copy of volume data: add --empty/,
+      ],
+      [
+        'a network volume',
+        () => cluster.report('h2', 'data', { IsExternal: true }),
+        ['data', 'h2'],
+        /not tied to a node/,
+      ],
+      [
+        'during an operation',
+        () => cluster.changeVolume('data', { Operation: moving }),
+        ['data', 'h2', true],
+        /is being moved to node h2/,
+      ],
+      ['an unknown node', () => {}, ['data', 'h9', true], /node h9 not found/],
+      ['a name that no volume can have', () => {}, ['a%20b', 'h2', true], /not a valid name/],
+      ['a slot that is not pinned', () => {}, ['slot:db.1', 'h2'], /not found/],
+    ];
+    for (const [what, cause, request, message] of refusals) {
+      it(`refuses ${what}`, async () => {
+        cause();
+        const { index } = cluster.host.store;
+        const { status, json } = await assign(...request);
+        assert.ok(status >= 400 && status < 500, `${status}`);
+        assert.match(json.message, message);
+        assert.equal(cluster.host.store.index, index);
+      });
+    }
+
+    it('rejects a body with a missing, wrong or unknown field', async () => {
+      for (const body of [null, {}, { Node: 'h2', Empty: 'yes' }, { Node: 'h2', empty: true }])
+        assert.match((await cluster.api.post('/swarm/volumes/data/assign', body)).text, /the body must be/);
+    });
+
+    it('uses the copy of another node, and names the copy that is given up', async () => {
+      cluster.report('h2', 'data');
+      const { json } = await succeeds(assign('data', 'h2'));
+      assert.deepEqual(
+        [json.IsChanged, json.GivenUp[0].Node, json.GivenUp.length, json.Warnings],
+        [true, 'h1', 1, []],
+      );
+      assert.deepEqual([owner(), cluster.volume('data').Seen], ['h2 2', undefined]);
+    });
+
+    it('changes nothing when the owner has the recorded copy', async () => {
+      assert.equal((await succeeds(assign('data', 'h1'))).json.IsChanged, false);
+      assert.equal(owner(), 'h1 1');
+    });
+
+    it('accepts the owner again after its volume was recreated or lost', async () => {
+      cluster.report('h1', 'data');
+      await succeeds(assign('data', 'h1'));
+      assert.deepEqual([owner(), (await inspect('data')).State], ['h1 2', 'ready']);
+      cluster.changeVolume('data', { Seen: 'volume' });
+      cluster.report('h1', 'data', 'none');
+      await succeeds(assign('data', 'h1', true));
+      assert.deepEqual([owner(), (await inspect('data')).State], ['h1 3', 'ready']);
+    });
+
+    it('records the chosen one of several copies, in the stack of its service', async () => {
+      await cluster.createAmbiguous('queue', 'jobs', { Labels: { 'com.docker.stack.namespace': 'mail' } });
+      assert.equal((await succeeds(assign('jobs', 'h2'))).json.GivenUp[0].Node, 'h1');
+      assert.deepEqual([owner('jobs'), (await inspect('jobs')).Stack], ['h2 1', 'mail']);
+    });
+
+    it('ends an operation whose node was removed', async () => {
+      cluster.changeVolume('data', { Operation: moving });
+      cluster.removeNode('h1');
+      await succeeds(assign('data', 'h2', true));
+      const { Operation, Outcome } = await inspect('data');
+      assert.deepEqual([Operation, Outcome?.ID], [undefined, 'op']);
+      assert.match(Outcome!.Error!, /its node was removed/);
+    });
+
+    it('moves a pinned slot without --empty', async () => {
+      await cluster.create('cache', [], { Labels: { 'shoal.volume.sticky': 'true' } });
+      cluster.record('slot:cache.1', 'h1');
+      const { json } = await succeeds(assign('slot:cache.1', 'm1'));
+      assert.deepEqual([owner('slot:cache.1'), json.GivenUp, json.Warnings], ['m1 2', [], []]);
+    });
+
+    it('warns of a node that reports nothing, is down, or is excluded by constraints', async () => {
+      assert.match(
+        (await succeeds(assign('data', 'm1'))).json.Warnings.join(),
+        /^node m1 does not report its volumes/,
+      );
+      await cluster.create('reader', ['data'], { Constraints: ['node.hostname!=h2'] });
+      cluster.markDown('h2');
+      assert.deepEqual((await succeeds(assign('data', 'h2', true))).json.Warnings, [
+        'node h2 is down, so tasks that use data wait',
+        'the constraints of reader exclude node h2, so it waits until they are changed',
+      ]);
+    });
+
+    it('names the volumes that have to follow, and leaves them where they are', async () => {
+      cluster.record('wal', 'h1');
+      await cluster.create('archiver', ['data', 'wal']);
+      const { Warnings } = (await succeeds(assign('data', 'h2', true))).json;
+      assert.match(Warnings.join(), /^volume wal .* still on node h1.*`shoal volume assign wal h2 --empty`$/);
+      assert.equal(owner('wal'), 'h1 1');
+      assert.deepEqual((await succeeds(assign('wal', 'h2', true))).json.Warnings, []);
+    });
+  });
+});
