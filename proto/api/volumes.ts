@@ -1,5 +1,7 @@
 /** Requests and responses of /swarm/volumes. Docker's /volumes is about one engine, and stays with that engine. */
+
 import type { BackupState, VolumeOperation, VolumeOutcome } from '../objects/volume.ts';
+import { isSlotPin } from '../options/volume-mounts.ts';
 
 /**
  * - `reserved`: no task has started on it yet.
@@ -90,6 +92,12 @@ export function userName({ Service, Slot }: Pick<ListedVolumeUser, 'Service' | '
 export function stateText({ State, Operation }: Pick<InspectedVolume, 'State' | 'Operation'>): string {
   if (State === 'busy' && Operation) return Operation.Description;
   return State === 'ambiguous' ? 'needs a choice' : State.replace('-', ' ');
+}
+
+/** What the names in a task's preview mean for the task. */
+export function boundText(names: readonly string[]): string {
+  if (names.every(isSlotPin)) return 'pinned to its node';
+  return `stays with ${names.length === 1 ? 'volume' : 'volumes'} ${names.join(', ')}`;
 }
 
 /** The body of POST /swarm/volumes/NAME/assign. */

@@ -130,6 +130,16 @@ describe('dashboard: the page', function () {
     assert.equal(await table.locator('tbody tr').count(), 1);
     await press('Drain');
     await page.getByText('because their volumes are there: postgres.').waitFor();
-    await checkView(page, 'drain-volumes');
+    await checkView(page);
+    await press('Cancel');
+    await show(page, 'stacks');
+    await press('Deploy a stack');
+    await page.getByLabel('Stack name').fill('shop');
+    await page
+      .getByLabel('Compose file')
+      .fill('services: {pg: {image: pg, volumes: ["db:/db"]}}\nvolumes: {db: {}}');
+    await press('Show plan');
+    await page.getByText('shop_pg.1 on h1: stays with volume shop_db').waitFor();
+    await checkView(page);
   });
 });

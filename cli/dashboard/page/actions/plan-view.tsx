@@ -1,11 +1,14 @@
 /** What a change would do. */
+
 import { useEffect, useRef } from 'preact/hooks';
 import type { Plan, PlannedService } from '../../../../proto/api/services.ts';
 import type { DeployAnswer } from '../../../../proto/api/stacks.ts';
+import { boundText } from '../../../../proto/api/volumes.ts';
 import { counted } from '../data/text.ts';
 import { Badge } from '../parts/elements.tsx';
 
 const tones = { create: 'good', update: 'busy', remove: 'bad', keep: 'idle' } as const;
+const mostBound = 10;
 
 export function PlanView({ plan }: { plan: Plan & Partial<DeployAnswer> }) {
   const list = useRef<HTMLUListElement>(null);
@@ -43,6 +46,7 @@ function ServicePlan({ Action, Name, Differences, Started, Replaced, Stopped, Un
   );
   const placed = [...Started, ...Replaced];
   const nodes = [...new Set(placed.flatMap(({ Node }) => Node || []))];
+  const bound = placed.filter(({ Volumes }) => Volumes);
   const waiting = Map.groupBy(
     placed.filter(({ Reason }) => Reason),
     ({ Reason }) => Reason,
@@ -55,6 +59,13 @@ function ServicePlan({ Action, Name, Differences, Started, Replaced, Stopped, Un
         {nodes.length > 0 && ` · on ${nodes.length > 5 ? counted(nodes.length, 'node') : nodes.join(', ')}`}
       </small>
       {Differences.length > 0 && <pre>{Differences.join('\n')}</pre>}
+      {bound.slice(0, mostBound).map(({ Task, Node, Volumes = [] }) => (
+        <p key={Task}>
+          {Task}
+          {Node && ` on ${Node}`}: {boundText(Volumes)}
+        </p>
+      ))}
+      {bound.length > mostBound && <p>and {counted(bound.length - mostBound, 'more task')} with volumes</p>}
       {[...waiting].map(([reason, { length }]) => (
         <p key={reason} class="note busy">
           {counted(length, 'task')} would wait: {reason}

@@ -1,4 +1,5 @@
 /** Describes volumes for clients: their state, users and copies. Pure. */
+
 import type {
   InspectedVolume,
   ListedCopy,
@@ -14,6 +15,7 @@ import { stackOfVolume } from '../../../model/access/ownership.ts';
 import type { View } from '../../../model/view.ts';
 import { claimsOfTask, volumeNamed } from '../../../model/volumes/claims.ts';
 import { copyOn, damageOf, mayHoldData, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
+import { candidatesFor } from '../../../model/volumes/location.ts';
 import { followersOf, namesPlacedWith, usersOf, type VolumeUser } from '../../../model/volumes/users.ts';
 
 /** The recorded volumes, and the names that wait for a choice. */
@@ -92,7 +94,7 @@ function remedies(view: View, { Spec: { Name }, NodeID }: Volume, state: VolumeS
     ...(others.length > 0
       ? [`to use another copy (see shoal volume inspect ${Name}): shoal volume assign ${Name} ${other}`]
       : []),
-    `to restore a backup: shoal volume restore ${Name} --node NODE`,
+    `to restore a backup: shoal volume restore ${Name} --node NODE --force`,
     `to start without the data: shoal volume assign ${Name} NODE --empty`,
   ];
 }
@@ -106,12 +108,15 @@ function ambiguousNames(view: View): string[] {
     .filter(({ NodeID, DesiredState }) => !NodeID && DesiredState !== 'shutdown' && DesiredState !== 'remove')
     .flatMap((task) => claimsOfTask(view, task));
   return [...new Set(claimed)].filter(
-    (name) => !volumeNamed(view, name) && nodesWithData(view, name).length > 1,
+    (name) => !volumeNamed(view, name) && candidatesFor(view, name).length > 1,
   );
 }
 
 function ambiguousVolume(view: View, name: string): ListedVolume {
-  const nodes = nodesWithData(view, name).map(nodeName).sort().join(', ');
+  const nodes = candidatesFor(view, name)
+    .map((id) => nodeName(view.get('node', id)!))
+    .sort()
+    .join(', ');
   const Problem = {
     Message: `nodes ${nodes} each have a volume of this name, and its tasks wait until one is chosen`,
     Remedies: [
