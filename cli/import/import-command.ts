@@ -76,11 +76,12 @@ function readSecret(given: string): [string, string] {
 
 /** The result as text: + created, = exists already, ~ labelled, ! not imported. */
 export function linesOf(summary: ImportSummary, untaken: readonly Untaken[], isDryRun: boolean): string[] {
-  const { created, existing, refused, labelled, absent, stacks } = summary;
+  const { created, existing, refused, labelled, absent, stacks, volumes = [] } = summary;
   const changes = created.length + labelled.length;
   return [
     ...stacks.map((name) => `+ stack ${name}`),
     ...created.map(({ kind, name }) => `+ ${kind} ${name}`),
+    ...volumes.map(({ name, hostname }) => `+ volume ${name} on ${hostname}: its tasks run only there`),
     ...labelled.map((name) => `~ labels of node ${name}`),
     ...existing.map(({ kind, name }) => `= ${kind} ${name}: already exists and is not changed`),
     ...untaken.map(({ what, why }) => `! ${what}: ${why}`),

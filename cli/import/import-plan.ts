@@ -5,7 +5,7 @@
  */
 
 import type { NetworkResource } from '../../proto/api/docker.ts';
-import type { ImportBody } from '../../proto/api/stacks.ts';
+import type { ImportBody, ImportedTask } from '../../proto/api/stacks.ts';
 import { defaultPool, preferredRange } from '../../proto/networks/default-pool.ts';
 import type { IPAMConfig, Labels } from '../../proto/objects/objects.ts';
 import { overlaps, parseSubnet, subnetsOf } from '../../proto/syntax/ip-address.ts';
@@ -37,7 +37,16 @@ export interface SourceService extends Named {
   readonly Networks?: readonly (Json & { readonly Target: string })[] | null;
 }
 
+export interface SourceTask {
+  readonly ServiceID: string;
+  readonly Slot?: number;
+  readonly NodeID?: string;
+  readonly CreatedAt: string;
+  readonly Status: { readonly ContainerStatus?: { readonly ContainerID?: string } };
+}
+
 export interface SourceNode {
+  readonly ID: string;
   readonly Spec: { readonly Labels?: Labels | null };
   readonly Description: { readonly Hostname: string };
 }
@@ -50,6 +59,7 @@ export interface SourceSwarm {
   readonly secrets: readonly Answer<Named & { readonly Driver?: { readonly Name: string } | null }>[];
   readonly services: readonly Answer<SourceService>[];
   readonly nodes: readonly SourceNode[];
+  readonly tasks: readonly SourceTask[];
   /** Names of the swarm's own volumes (CSI). */
   readonly clusterVolumes: readonly string[];
 }
@@ -79,6 +89,7 @@ export function importOf(
 ): { readonly body: ImportBody<Json>; readonly untaken: readonly Untaken[] } {
   const untaken: Untaken[] = [];
   const networkNames = new Map(source.networks.map(({ Id, Name }) => [Id, Name]));
+  const Tasks = tasksWithVolumes(source);
   const body: ImportBody<Json> = {
     Origin: `the Docker Swarm ${source.clusterId}`,
     Networks: source.networks.flatMap((network) => networkOf(network, choices, untaken)),
@@ -86,6 +97,7 @@ export function importOf(
     Secrets: source.secrets.flatMap((secret) => secretOf(secret.Spec, source, choices, untaken)),
     Services: source.services.flatMap(({ Spec }) => serviceOf(Spec, networkNames, untaken)),
     NodeLabels: nodeLabelsOf(source.nodes),
+    ...(Tasks.length > 0 && { Tasks }),
   };
   for (const volume of source.clusterVolumes) {
     untaken.push({
@@ -189,6 +201,23 @@ function serviceOf(
   const Networks = byName(TaskTemplate.Networks ?? oldNetworks);
   const { Networks: _ids, ...task } = TaskTemplate;
   return [{ ...rest, TaskTemplate: { ...task, ...(Networks.length > 0 ? { Networks } : {}) } }];
+}
+
+/** For each slot of a service with volumes, its newest task that has had a container. */
+function tasksWithVolumes({ services, tasks, nodes }: SourceSwarm): ImportedTask[] {
+  const hostnames = new Map(nodes.map(({ ID, Description }) => [ID, Description.Hostname]));
+  const oldestFirst = tasks.toSorted(
+    (left, right) => Date.parse(left.CreatedAt) - Date.parse(right.CreatedAt),
+  );
+  return services.flatMap(({ ID, Spec }) => {
+    if (!Spec.TaskTemplate.ContainerSpec?.Mounts?.some(({ Type }) => Type === 'volume')) return [];
+    const bySlot = new Map<number, ImportedTask>();
+    for (const { ServiceID, Slot, NodeID = '', Status } of oldestFirst) {
+      const Hostname = ServiceID === ID && Status.ContainerStatus?.ContainerID && hostnames.get(NodeID);
+      if (Slot && Hostname) bySlot.set(Slot, { Service: Spec.Name, Slot, Hostname });
+    }
+    return [...bySlot.values()];
+  });
 }
 
 function nodeLabelsOf(nodes: readonly SourceNode[]): Record<string, Labels> {

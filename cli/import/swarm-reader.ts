@@ -43,6 +43,7 @@ export async function readSwarm(host: Host): Promise<SourceSwarm> {
     configs: await list('/configs'),
     secrets: await list('/secrets'),
     nodes: await list('/nodes'),
+    tasks: await list('/tasks'),
     clusterVolumes: (volumes.Volumes ?? []).flatMap((one) => (one.ClusterVolume ? [one.Name] : [])),
   };
 }

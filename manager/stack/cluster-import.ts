@@ -5,22 +5,33 @@
  * and so are those that need them; all others are imported.
  */
 
-import type { ImportSummary, Refusal, StackObjectKind, StackObjectName } from '../../proto/api/stacks.ts';
-import type { ConfigId, NetworkId, NewId, SecretId, StackId } from '../../proto/objects/ids.ts';
+import type {
+  ImportedTask,
+  ImportSummary,
+  Refusal,
+  StackObjectKind,
+  StackObjectName,
+} from '../../proto/api/stacks.ts';
+import type { ConfigId, NetworkId, NewId, NodeId, SecretId, StackId } from '../../proto/objects/ids.ts';
 import {
   type ClusterNode,
   type ConfigSpec,
   type Labels,
   type NetworkSpec,
   type SecretSpec,
+  type Service,
   type ServiceSpec,
   stackLabel,
 } from '../../proto/objects/objects.ts';
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
 import { type Change, newMeta } from '../model/change.ts';
+import { canStore } from '../model/feature-version.ts';
 import { describeSubnetConflict } from '../model/networks/conflicts.ts';
 import { createServiceChanges } from '../model/services/service-changes.ts';
 import type { View } from '../model/view.ts';
+import { claimsOfSlot, volumeNamed } from '../model/volumes/claims.ts';
+import { newVolume } from '../model/volumes/records.ts';
 import type { SpecChecks } from './plan.ts';
 import { engineNetworks, type ReferenceKind, withIds } from './references.ts';
 
@@ -32,6 +43,7 @@ export interface ImportedObjects {
   readonly services: readonly ServiceSpec[];
   /** Hostname → labels for its node. */
   readonly nodeLabels: Readonly<Record<string, Labels>>;
+  readonly tasks?: readonly ImportedTask[];
 }
 
 export interface ImportOptions {
@@ -55,6 +67,7 @@ export function planImport(
   for (const spec of objects.secrets) plan.data('secret', spec);
   for (const spec of objects.services) plan.service(spec);
   for (const [hostname, labels] of Object.entries(objects.nodeLabels)) plan.node(hostname, labels);
+  plan.volumes(objects.tasks ?? []);
   plan.stacks();
   return { changes: plan.changes, summary: plan.summary };
 }
@@ -68,11 +81,13 @@ class ImportPlan {
     labelled: [] as string[],
     absent: [] as string[],
     stacks: [] as string[],
+    volumes: [] as { name: string; hostname: string }[],
   };
   readonly #view: View;
   readonly #options: ImportOptions;
   /** `kind name` → id of an object that this plan creates. */
   readonly #created = new Map<string, string>();
+  readonly #services = new Map<string, Service>();
   readonly #stackNames = new Set<string>();
 
   constructor(view: View, options: ImportOptions) {
@@ -111,6 +126,7 @@ class ImportPlan {
       this.#options.check.service(resolved);
       const { service, changes } = createServiceChanges(resolved, this.#options.now, this.#options.newId);
       this.changes.push(...changes);
+      this.#services.set(spec.Name, service);
       return service.ID;
     });
   }
@@ -128,6 +144,28 @@ class ImportPlan {
       };
       this.changes.push({ op: 'merge', kind: 'node', id: node.ID, fields: { Spec } });
       this.summary.labelled.push(hostname);
+    }
+  }
+
+  /**
+   * Records the volumes of new services on the hosts that have them. Such a host may join much later, and until then
+   * the service would start empty on another one.
+   */
+  volumes(tasks: readonly ImportedTask[]): void {
+    const view = this.#view;
+    if (!canStore(view, 'volume')) return;
+    const uses = tasks.flatMap(({ Service, Slot, Hostname }) => {
+      const service = this.#services.get(Service);
+      const names = service ? claimsOfSlot(view, { ServiceID: service.ID, Slot }, service.Spec) : [];
+      return names.map((name) => ({ name, Hostname, stack: service?.Spec.Labels[stackLabel] }));
+    });
+    for (const [name, [first, ...others]] of groupBy(uses, (use) => use.name)) {
+      const { Hostname, stack } = first!;
+      if (volumeNamed(view, name) || others.some((use) => use.Hostname !== Hostname)) continue;
+      const ID = view.find('node', 'name', Hostname).at(-1)?.ID ?? this.#options.newId<NodeId>();
+      const object = newVolume(this.#options.newId(), name, stack, { ID, Description: { Hostname } });
+      this.changes.push({ op: 'create', kind: 'volume', object });
+      this.summary.volumes.push({ name, hostname: Hostname });
     }
   }
 

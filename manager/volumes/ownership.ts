@@ -21,7 +21,7 @@ import { nothing, type Reconciler } from '../model/reconciler-interface.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
 import { claimsOfTask, mayClaim, possibleClaims, volumeNamed } from '../model/volumes/claims.ts';
-import { copyOn, evidenceOn } from '../model/volumes/copies.ts';
+import { copyOn, evidenceOn, nodesWithData } from '../model/volumes/copies.ts';
 import { lastUses, reservationState, tasksOfFollowers } from '../model/volumes/last-use.ts';
 import { newVolume } from '../model/volumes/records.ts';
 import { followersOf, liveTasksOf, usersOf } from '../model/volumes/users.ts';
@@ -107,8 +107,8 @@ function correct(view: View, volume: Volume): Change | undefined {
   }
   const holder = trueOwner(view, volume);
   if (holder) {
-    const { Generation } = copyOn(holder, volume.Spec.Name)!.Marker!;
-    return update({ ...volume, NodeID: holder.ID, Hostname: nodeName(holder), Generation, Seen: 'marker' });
+    const Generation = Math.max(volume.Generation, generationOn(holder, volume));
+    return update({ ...volume, NodeID: holder.ID, Hostname: nodeName(holder), Generation });
   }
   const owner = view.get('node', volume.NodeID);
   const { Seen, ...unseen } = volume;
@@ -131,20 +131,25 @@ function isDeclined(view: View, name: string): boolean {
 
 /**
  * The node that has the data although the record does not say so: the record is from a backup of the cluster that is
- * older than a move, or the owner's machine has joined again as another node.
+ * older than a move, or the owner's machine has joined as another node.
  */
 function trueOwner(view: View, volume: Volume): ClusterNode | undefined {
   const owner = view.get('node', volume.NodeID);
-  const isOwnerGone = owner === undefined || owner.Status.HasLeft === true;
-  const generationOn = (node: ClusterNode): number => {
-    const marker = copyOn(node, volume.Spec.Name)?.Marker;
-    return marker?.ID === volume.ID ? marker.Generation : 0;
-  };
-  const nodes = view.find('node', 'volume', volume.Spec.Name).filter(({ Status }) => !Status.HasLeft);
-  const newest = Math.max(0, ...nodes.map(generationOn));
-  const holders = nodes.filter((node) => generationOn(node) === newest);
-  const isBetter = newest > volume.Generation || (newest === volume.Generation && isOwnerGone);
-  return isBetter && holders.length === 1 ? holders[0] : undefined;
+  const nodes = nodesWithData(view, volume.Spec.Name).filter(({ Status }) => !Status.HasLeft);
+  const newest = Math.max(volume.Generation, ...nodes.map((node) => generationOn(node, volume)));
+  if (newest === volume.Generation && owner && !owner.Status.HasLeft) return undefined;
+  const marked = nodes.filter((node) => generationOn(node, volume) === newest);
+  // Only the host's name identifies a volume that was never marked.
+  const named = volume.Seen === 'marker' ? [] : nodes.filter((node) => nodeName(node) === volume.Hostname);
+  const [holder, ...others] =
+    marked.length > 0 ? marked : named.filter((node) => generationOn(node, volume) === 0);
+  return others.length === 0 ? holder : undefined;
+}
+
+/** 0 when the node has no copy with the record's marker. */
+function generationOn(node: ClusterNode, volume: Volume): number {
+  const marker = copyOn(node, volume.Spec.Name)?.Marker;
+  return marker?.ID === volume.ID ? marker.Generation : 0;
 }
 
 /** The reconcilers of their services replace evicted tasks, and the replacements wait until the volume is available. */

@@ -34,6 +34,8 @@ export interface ImportSummary {
   readonly absent: readonly string[];
   /** Names of new stacks. */
   readonly stacks: readonly string[];
+  /** The volumes that are recorded on their hosts; absent before 0.3.0. */
+  readonly volumes?: readonly { readonly name: string; readonly hostname: string }[];
 }
 
 export interface DeployAnswer {
@@ -71,4 +73,14 @@ export interface ImportBody<Spec = unknown> {
   readonly Secrets: readonly Spec[];
   readonly Services: readonly Spec[];
   readonly NodeLabels: Readonly<Record<string, Labels>>;
+  /** The tasks of services with volumes. */
+  readonly Tasks?: readonly ImportedTask[];
+}
+
+/** Where a slot runs in the other cluster. */
+export interface ImportedTask {
+  /** The service's name. */
+  readonly Service: string;
+  readonly Slot: number;
+  readonly Hostname: string;
 }

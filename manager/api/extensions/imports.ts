@@ -22,6 +22,9 @@ const importRequest = z.strictObject({
   Secrets: z.array(z.unknown()),
   Services: z.array(z.unknown()),
   NodeLabels: z.record(z.string(), z.record(z.string(), z.string())),
+  Tasks: z
+    .array(z.strictObject({ Service: z.string(), Slot: z.int().positive(), Hostname: z.string() }))
+    .optional(),
 });
 
 type ImportRequest = ImportBody & { readonly DryRun: boolean };
@@ -69,5 +72,6 @@ function readObjects(body: ImportRequest, unreadable: Refusal[]): ImportedObject
     secrets: read('secret', body.Secrets, readSecretSpec),
     services: read('service', body.Services, readServiceSpec),
     nodeLabels: body.NodeLabels,
+    tasks: body.Tasks ?? [],
   };
 }

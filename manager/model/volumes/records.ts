@@ -1,15 +1,21 @@
 /** Makes the records of volumes. Pure. */
-import type { VolumeId } from '../../../proto/objects/ids.ts';
+import type { NodeId, VolumeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import { type ClusterNode, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
 import { newMeta } from '../change.ts';
 
-export function newVolume(id: VolumeId, Name: string, stack: string | undefined, node: ClusterNode): Volume {
+/** `node` need not be in the cluster yet: the first one that joins with its name and the volume becomes the owner. */
+export function newVolume(
+  id: VolumeId,
+  Name: string,
+  stack: string | undefined,
+  node: { ID: NodeId; Description: { Hostname: string } },
+): Volume {
   return {
     ...newMeta(id),
     Spec: { Name, Labels: stack ? { [stackLabel]: stack } : {} },
     NodeID: node.ID,
-    Hostname: nodeName(node),
+    Hostname: node.Description.Hostname || node.ID,
     Generation: 1,
   };
 }

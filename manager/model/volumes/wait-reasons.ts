@@ -53,8 +53,8 @@ export function ownerUnsuitable(view: View, name: string, node: ClusterNode, ref
 }
 
 export function ownerRemoved(view: View, { Spec: { Name }, Hostname, NodeID }: Volume): string {
-  const rejoin = isSlotPin(Name) ? '' : 'let that machine join again, ';
-  return `${whereabouts(Name, Hostname)}, which was removed from the cluster: ${rejoin}${waysWithout(view, Name, NodeID)}`;
+  const rejoin = isSlotPin(Name) ? '' : 'let that machine join, ';
+  return `${whereabouts(Name, Hostname)}, which is not in the cluster: ${rejoin}${waysWithout(view, Name, NodeID)}`;
 }
 
 export function damaged(view: View, volume: Volume, damage: 'missing' | 'replaced'): string {

@@ -43,9 +43,10 @@ function swarm(over: Partial<SourceSwarm> = {}): SourceSwarm {
       service('plug', {}, { Runtime: 'plugin' }),
     ],
     nodes: [
-      { Spec: { Labels: { disk: 'ssd' } }, Description: { Hostname: 'h1' } },
-      { Spec: {}, Description: { Hostname: 'h2' } },
+      { ID: 'n1', Spec: { Labels: { disk: 'ssd' } }, Description: { Hostname: 'h1' } },
+      { ID: 'n2', Spec: {}, Description: { Hostname: 'h2' } },
     ],
+    tasks: [],
     clusterVolumes: ['data'],
     ...over,
   };
@@ -57,6 +58,20 @@ const nothing = {
 };
 
 describe('import: the request to the manager', () => {
+  it('names the host on which each slot with volumes last had a container', () => {
+    const task = (NodeID: string, day: number, ContainerID: string) => ({
+      ServiceID: 'id-db',
+      Slot: 1,
+      NodeID,
+      CreatedAt: `2026-01-0${day}T00:00:00Z`,
+      Status: { ContainerStatus: { ContainerID } },
+    });
+    const services = [service('db', { Mounts: [{ Type: 'volume', Source: 'data' }] })];
+    const tasks = [task('n2', 2, 'b'), task('n1', 3, ''), task('n1', 1, 'a')];
+    const { body } = importOf(swarm({ services, tasks }), nothing);
+    assert.deepEqual(body.Tasks, [{ Service: 'db', Slot: 1, Hostname: 'h2' }]);
+  });
+
   it('keeps names, labels, digests and options; replaces ids by names and leaves out assigned vxlan ids', () => {
     const { body } = importOf(swarm(), nothing);
     assert.deepEqual(body.Networks, [

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { Network, Service } from '../../../proto/objects/objects.ts';
 import { clientOf, containerFingerprint, containersOn } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
-import { nodeNamed, runInContainer, serviceOf, waitForRunning } from '../requests.ts';
+import { nodeNamed, runInContainer, serviceOf, waitForReason, waitForRunning } from '../requests.ts';
 
 const compose = `
 version: "3.8"
@@ -28,9 +28,12 @@ services:
     networks: { front: { aliases: [store] } }
     secrets: [password]
     environment: { A: b }
+    volumes: ["data:/data"]
     deploy: { placement: { constraints: ["node.labels.disk == ssd"] } }
 networks:
   front: { driver: overlay, attachable: true, labels: { of: front } }
+volumes:
+  data:
 configs:
   conf: { file: ./conf }
 secrets:
@@ -159,7 +162,7 @@ describe('lab: import of a Docker Swarm', () => {
     const given = ['--secret', `app_password=${join(folder, 'password')}`];
     await assert.rejects(ours.shoal('import', '--from', from, '--secret', 'app_password=/nowhere'), /ENOENT/);
     const { stdout } = await ours.shoal('import', '--from', from, ...given);
-    assert.match(stdout, /\+ secret app_password\n\+ service app_db\n/);
+    assert.match(stdout, /\+ secret app_password\n\+ service app_db\n\+ volume app_data on h1/);
     assert.match(stdout, /= service app_web: already exists and is not changed/);
     assert.equal((await serviceOf(ours, 'app_web')).Version.Index, before);
   });
@@ -180,11 +183,16 @@ describe('lab: import of a Docker Swarm', () => {
     assert.match(stdout, /^~ labels of node h1$/m);
     assert.equal((await nodeNamed(ours, 'h1')).Spec.Labels.disk, 'ssd');
     await waitForRunning(ours, 'app_web', 2);
+    const swarmDb = (await swarm.engine('ps', '-q', '--filter', 'name=app_db')).stdout.trim();
+    await runInContainer(swarm, swarmDb, 'sh', '-c', 'echo kept >/data/rows');
+    await waitForReason(ours, 'app_db', /app_db\.1\..*app_data/);
+    await swarm.engine('service', 'rm', 'app_db');
     const [task] = await waitForRunning(ours, 'app_db', 1);
     const [container] = (
       await swarm.engine('ps', '-q', '--filter', `label=com.docker.swarm.task.id=${task!.ID}`)
     ).stdout.split('\n');
     assert.equal(await runInContainer(swarm, container!, 'cat', '/run/secrets/password'), 'hush\n');
+    assert.equal(await runInContainer(swarm, container!, 'cat', '/data/rows'), 'kept\n');
     await swarm.engine('swarm', 'leave', '--force');
     await waitFor('only ours to run there', 60_000, async () => {
       const [here, all] = [await containersOn(swarm), await waitForRunning(ours, 'app_web', 2)];

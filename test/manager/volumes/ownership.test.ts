@@ -1,8 +1,13 @@
 /** Orchestrator, scheduler and the records of volumes together: where tasks with volumes run. */
+
 import assert from 'node:assert/strict';
+import { stackObjectChecks } from '../../../manager/api/validation/stack-object-checks.ts';
 import { reasonOf } from '../../../manager/model/task-reason.ts';
 import { liveTasksOf } from '../../../manager/model/volumes/users.ts';
+import { planImport } from '../../../manager/stack/cluster-import.ts';
+import type { NewId } from '../../../proto/objects/ids.ts';
 import type { Mount, Volume } from '../../../proto/objects/objects.ts';
+import { makeNode, makeSpec } from '../orchestrator/world/objects.ts';
 import { mount, VolumeWorld } from './volume-world.ts';
 
 const replicas = (Replicas: number) => ({ Mode: { Replicated: { Replicas } } });
@@ -76,9 +81,33 @@ describe('manager/volumes/ownership', () => {
     database().has('n1', world.marked('data')).run();
     const copy = world.marked('data');
     world.removeNode('n1').runFor(10_000);
-    assert.match(world.wait('db'), /volume data is on node n1, which was removed from the cluster/);
+    assert.match(world.wait('db'), /volume data is on node n1, which is not in the cluster/);
     assert.deepEqual(world.has('n2', { Name: 'data' }).run().nodes('db'), []);
     assert.deepEqual(world.has('n3', copy).run().nodes('db'), ['n3']);
+  });
+
+  it('waits for the Swarm host of an imported volume, and starts when that host has joined', () => {
+    const spec = makeSpec({ Name: 'db', TaskTemplate: { ContainerSpec: { Mounts: [mount('data')] } } });
+    const tasks = [{ Service: 'db', Slot: 2, Hostname: 'n4' }];
+    const { changes, summary } = planImport(
+      world.store,
+      { networks: [], configs: [], secrets: [], services: [spec], nodeLabels: {}, tasks },
+      {
+        now: world.now,
+        newId: world.newId as NewId,
+        origin: 'a Swarm',
+        check: stackObjectChecks(world.store),
+      },
+    );
+    assert.deepEqual(summary.volumes, [{ name: 'data', hostname: 'n4' }]);
+    world.apply(changes);
+    const { ID } = world.store.list('service')[0]!;
+    assert.match(
+      world.has('n1', { Name: 'data' }).run().wait(ID),
+      /is on node n4, which is not in the cluster/,
+    );
+    world.apply([{ op: 'create', kind: 'node', object: makeNode('n4') }]);
+    assert.deepEqual(world.has('n4', { Name: 'data' }).run().nodes(ID), ['n4']);
   });
 
   it('follows a newer generation, which a restored backup of the cluster does not know', () => {
