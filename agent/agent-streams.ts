@@ -8,8 +8,12 @@ import { execRequestStream } from './streams/exec-runner.ts';
 import { type LogSources, logStream } from './streams/log-forwarder.ts';
 import { httpScrape } from './streams/metrics-scraper.ts';
 import { UsageMeter } from './streams/usage-meter.ts';
+import { VolumeStream, type VolumeStreamOptions } from './volumes/volume-stream.ts';
 
-export interface StreamContext extends LogSources, Omit<HostMaintenanceOptions, 'engine'> {
+export interface StreamContext
+  extends Omit<LogSources, 'engine'>,
+    Omit<HostMaintenanceOptions, 'engine'>,
+    VolumeStreamOptions {
   /** Undefined where the node has neither a data plane nor a proxy. */
   readonly endpoints: EndpointsListener | undefined;
 }
@@ -21,6 +25,7 @@ export function agentStreams(context: StreamContext): AgentStream[] {
     execRequestStream({ ...context, execs: engine.execs, dial: openGrpcExecStream(identity) }),
     new HostMaintenance(context).stream,
     new UsageMeter({ ...context, meter: engine.meter, scrape: httpScrape(clock) }).stream,
+    new VolumeStream(context).stream,
     ...(endpoints ? [endpointsStream(endpoints, context)] : []),
   ];
 }

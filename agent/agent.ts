@@ -27,6 +27,7 @@ import { StatusReporter } from './status-reporter.ts';
 import { Worker } from './tasks/assigned-tasks.ts';
 import { type TaskFiles, TmpfsTaskFiles } from './tasks/secret-files.ts';
 import { FileTaskStore, type TaskStore } from './tasks/task-store.ts';
+import { LocalVolumes } from './volumes/local-volumes.ts';
 
 const leaveTimeoutMs = 60_000;
 
@@ -45,6 +46,7 @@ export class Agent {
   readonly #dataPlane: DataPlane | ProxyDataPlane | undefined;
   readonly #attachments: AttachmentRequests | undefined;
   readonly #listeners = new Set<(message: WireSessionMessage) => void>();
+  readonly #engineListeners: ((event: EngineEvent) => void)[] = [];
   #removeIdentityListener: () => void = () => {};
   #isRunning = false;
   #nodeId = '';
@@ -62,6 +64,7 @@ export class Agent {
     this.#describer = describer;
     const { dockerSocket, runDir: directory } = options;
     this.#dockerSocket = dockerSocket && new DockerSocket({ ...dockerSocket, directory, clock, log });
+    const volumes = new LocalVolumes(engine);
     const worker = new Worker({
       engine,
       clock,
@@ -86,6 +89,8 @@ export class Agent {
       onTasks: (listener) => worker.onTasks(listener),
       engineDir: () => describer.engine?.disk?.path,
       endpoints: network.dataPlane,
+      volumes,
+      onEngineEvent: (listener) => this.#engineListeners.push(listener),
     });
     this.#session = new Session({
       connect: options.connect ?? grpcDispatcher(clock),
@@ -245,6 +250,7 @@ export class Agent {
       this.#dataPlane?.onEngine();
     }
     this.#describer.onEngineEvent(event);
+    for (const listener of this.#engineListeners) listener(event);
   }
 
   #onMessage(message: WireSessionMessage): void {

@@ -11,6 +11,7 @@ import type { Duplex } from 'node:stream';
 import type { ExecCommand } from '../../proto/objects/exec-command.ts';
 import type { GenericResource, Platform } from '../../proto/objects/objects.ts';
 import type { DiskUse } from './disk-fullness.ts';
+import type { EngineVolumes } from './engine-volumes.ts';
 
 /** The request for a container in the engine's format; made by container-spec.ts. */
 export interface ContainerRequest {
@@ -68,7 +69,7 @@ export interface ContainerState {
 export type ContainerAction = 'start' | 'die' | 'oom' | 'destroy' | 'health_status' | 'connect';
 
 /**
- * An event after which a container is inspected again. `engine-lost`: the event stream broke. `engine-back`:
+ * An event after which a container or volume is inspected again. `engine-lost`: the event stream broke. `engine-back`:
  * it is open (sent the first time too), and events before it may have been missed.
  */
 export type EngineEvent =
@@ -77,6 +78,9 @@ export type EngineEvent =
       readonly containerId: string;
       readonly action: ContainerAction;
     }
+  /** Of a named volume. */
+  | { readonly kind: 'volume'; readonly name: string; readonly action: 'create' | 'destroy' }
+  | { readonly kind: 'volume'; readonly name: string; readonly action: 'mount'; readonly containerId: string }
   | { readonly kind: 'engine-lost'; readonly reason: string }
   | { readonly kind: 'engine-back' };
 
@@ -206,6 +210,7 @@ export interface AddressedContainer {
 export interface Engine {
   readonly execs: EngineExecs;
   readonly meter: EngineStats;
+  readonly volumes: EngineVolumes;
   /** Absent where the engine has no disk. */
   readonly storage?: EngineStorage;
   describe(): Promise<EngineDescription>;

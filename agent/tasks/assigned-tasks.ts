@@ -287,7 +287,7 @@ export class Worker {
       // The tasks' states must be known before the engine is reported as available.
       void this.#listContainers(firstRetryMs).finally(() => this.#options.onEngineEvent?.(event));
       return;
-    } else {
+    } else if (event.kind === 'container') {
       const taskId = this.#taskOf.get(event.containerId);
       if (taskId !== undefined) this.#tasks.get(taskId)?.onContainerChange(event.action);
     }

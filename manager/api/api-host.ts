@@ -14,6 +14,7 @@ import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, Service, SwarmSpec, Task } from '../../proto/objects/objects.ts';
 import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
+import type { VolumeRequestKind, VolumeRequestOf, VolumeResponseOf } from '../../proto/volumes/requests.ts';
 import type { TaskExec } from '../exec/task-exec.ts';
 import type { LogEntry } from '../logs/log-cursor.ts';
 import type { LogQuery } from '../logs/reader.ts';
@@ -128,6 +129,18 @@ export interface ManagedCluster {
   readonly dataPlanes: DataPlanes;
   /** The nodes' hosts, through the leader; see Maintenance. */
   readonly maintenance: { checkHosts(): Promise<HostChecks>; pruneImages(nodeId: NodeId): Promise<number> };
+  /**
+   * Short requests about a node's volumes, through the leader; see VolumeHosts. The default time limit is a minute. A
+   * follower's store has the resulting inventory after a read barrier.
+   */
+  readonly volumeHosts: {
+    request<Kind extends VolumeRequestKind>(
+      nodeId: NodeId,
+      kind: Kind,
+      request: VolumeRequestOf<Kind>,
+      options?: { readonly timeoutMs?: number },
+    ): Promise<VolumeResponseOf<Kind>>;
+  };
   /** Processor and memory that these services or nodes used together in the last hour, from the leader. */
   usage(ids: string[]): Promise<UsageHistoryResponse>;
   /**

@@ -28,6 +28,7 @@ import { schedulerReconciler } from '../scheduler/scheduler.ts';
 import type { Store } from '../store/store.ts';
 import { UsageCollector } from '../usage/usage-collector.ts';
 import { volumeOwnership } from '../volumes/ownership.ts';
+import { VolumeHosts } from '../volumes/volume-hosts.ts';
 import { ClockMonitor, type ClockReader } from './clock-monitor.ts';
 import { type LoopOptions, ReconcileLoop } from './reconcile-loop.ts';
 import { isSettledWorker, planRoles } from './role-manager.ts';
@@ -90,6 +91,7 @@ export class Leader {
   readonly execDispatcher: ExecDispatcher;
   readonly usage: UsageCollector;
   readonly maintenance: Maintenance;
+  readonly volumeHosts: VolumeHosts;
   readonly #components: LeaderComponent[] = [];
   readonly #options: LeaderOptions;
   readonly #loop: ReconcileLoop;
@@ -108,6 +110,7 @@ export class Leader {
     this.execDispatcher = this.#add(new ExecDispatcher(store));
     this.usage = this.#add(new UsageCollector({ store, clock }));
     this.maintenance = this.#add(new Maintenance(store, clock));
+    this.volumeHosts = this.#add(new VolumeHosts({ store, propose, clock, log }));
     const { clockReader, raft } = options;
     if (clockReader)
       this.#add(new ClockMonitor({ ...options, clockReader, members: () => raft.status().members }));

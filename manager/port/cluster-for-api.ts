@@ -8,6 +8,7 @@ import { newId } from '../../proto/objects/ids.ts';
 import { managerChannel } from '../../proto/rpc/manager-channel.ts';
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
+import { resultOf } from '../../proto/volumes/messages.ts';
 import type { ManagedCluster } from '../api/api-host.ts';
 import { notLeader } from '../logs/broker.ts';
 import { subscribeThrough } from '../logs/log-service.ts';
@@ -20,6 +21,7 @@ import { callManager, type ManagerCall, type PortContext } from './port-context.
 
 /** Added to the usual time for a call, because the leader waits for nodes. */
 const nodesWaitMs = 300_000;
+const volumeRequestMs = 60_000;
 
 export function clusterForApi(context: PortContext): ManagedCluster {
   const { manager, clock, random } = context;
@@ -40,6 +42,7 @@ export function clusterForApi(context: PortContext): ManagedCluster {
     commands: context.commands,
     ...leaderQueries(context),
     maintenance: maintenanceOfLeader(context),
+    volumeHosts: volumeHostsOfLeader(context),
     logs: (request, signal) => readLogs(logsOfLeader(context), request, signal, clock),
   };
 }
@@ -124,6 +127,25 @@ function maintenanceOfLeader(context: PortContext): ManagedCluster['maintenance'
         const response = await channel.call('Maintenance', 'PruneImages', { node_id }, { deadline });
         return response.removed_images ?? 0;
       }),
+  };
+}
+
+function volumeHostsOfLeader(context: PortContext): ManagedCluster['volumeHosts'] {
+  const { manager } = context;
+  return {
+    async request(node_id, kind, request, { timeoutMs = volumeRequestMs } = {}) {
+      const hosts = manager.leading()?.volumeHosts;
+      if (hosts) return hosts.request(node_id, kind, request, { timeoutMs });
+      const address = leaderAddress(manager, 'connections to the nodes’ volumes');
+      const question = { node_id, kind, json: JSON.stringify(request), timeout_ms: timeoutMs };
+      const { reply = {} } = await callManager(context, address, (channel, deadline) =>
+        channel.call('Volumes', 'Ask', question, { deadline: deadline + timeoutMs }),
+      ).catch((error: unknown) => {
+        if (!isShoalError(error, 'not-supported')) throw error;
+        throw new ShoalError('not-supported', `the leader (${address}) runs an older shoald: upgrade it`);
+      });
+      return resultOf(reply);
+    },
   };
 }
 

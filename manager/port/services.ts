@@ -17,6 +17,7 @@ import { registerMaintenance } from '../maintenance/maintenance-service.ts';
 import { registerManagerAddress } from '../manager-address.ts';
 import { likelySuccessor } from '../raft/membership/leader-failover.ts';
 import { registerUsage } from '../usage/usage-service.ts';
+import { registerVolumeHosts } from '../volumes/volume-hosts-service.ts';
 import { registerMembership } from './membership.ts';
 import type { PortContext } from './port-context.ts';
 
@@ -55,6 +56,7 @@ export function registerServices(server: RpcServer, context: PortContext): void 
     () => manager.readBarrier(),
     requireCaller,
   );
+  registerVolumeHosts(server, () => leader().volumeHosts, requireCaller);
   registerManagerAddress(server, manager, context, requireCaller);
   registerExec(server, manager, context.commands, requireCaller);
   registerMembership(server, manager, requireCaller);

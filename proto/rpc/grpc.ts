@@ -10,6 +10,7 @@ import type { ProtoGrpcType as NodePackage } from '../generated/node.ts';
 import type { ProtoGrpcType as ShoalPackage } from '../generated/shoal.ts';
 import type { ProtoGrpcType as SwarmkitPackage } from '../generated/swarmkit.ts';
 import type { ProtoGrpcType as UsagePackage } from '../generated/usage.ts';
+import type { ProtoGrpcType as VolumesPackage } from '../generated/volumes.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { splitHostPort } from '../syntax/host-port.ts';
 import { fromGrpcError } from './grpc-status.ts';
@@ -32,6 +33,7 @@ type Shoal = ShoalPackage['shoal']['v1'] &
   DataPlanePackage['shoal']['v1'] &
   ExecPackage['shoal']['v1'] &
   NodePackage['shoal']['v1'] &
+  VolumesPackage['shoal']['v1'] &
   UsagePackage['shoal']['v1'];
 
 /** All services of the cluster's port by name. */

@@ -40,8 +40,12 @@ export function connectEngine(address: string): Promise<net.Socket> {
   });
 }
 
+export function isLocalSocket(address: string): boolean {
+  return !/^(tcp|http):\/\//.test(address);
+}
+
 function endpointOf(address: string): net.SocketConnectOpts {
-  const url = /^(tcp|http):\/\//.test(address) ? new URL(address.replace(/^tcp:/, 'http:')) : undefined;
+  const url = isLocalSocket(address) ? undefined : new URL(address.replace(/^tcp:/, 'http:'));
   if (url === undefined) return { path: address.replace(/^unix:\/\//, '') };
   return { host: url.hostname, port: Number(url.port || 2375), noDelay: true };
 }

@@ -24,13 +24,14 @@ import type {
 } from '../engine.ts';
 import { ImagePuller, withTag } from '../image-puller.ts';
 import { jsonLines, logLines } from '../stream-decoder.ts';
-import { connectEngine } from './connection.ts';
+import { connectEngine, isLocalSocket } from './connection.ts';
 import { type InspectAnswer, stateOf } from './container-state.ts';
 import { addressesInUse, containersAt } from './docker-addresses.ts';
 import { followEvents } from './docker-events.ts';
 import { DockerExecs } from './docker-execs.ts';
 import { DockerStats } from './docker-stats.ts';
 import { DockerStorage } from './docker-storage.ts';
+import { DockerVolumes } from './docker-volumes.ts';
 
 const networkRetryMs = [25, 50, 100, 200, 400, 800];
 /** The engine may record that memory ran out this much later than the container's end. */
@@ -59,6 +60,7 @@ export class DockerEngine implements Engine {
   readonly execs: DockerExecs;
   readonly meter: DockerStats;
   readonly storage: DockerStorage;
+  readonly volumes: DockerVolumes;
   readonly #address: string;
   readonly #api: EngineClient;
   readonly #clock: Clock;
@@ -72,6 +74,7 @@ export class DockerEngine implements Engine {
     this.execs = new DockerExecs(this.#api);
     this.meter = new DockerStats(this.#api);
     this.storage = new DockerStorage(this.#api);
+    this.volumes = new DockerVolumes(this.#api, isLocalSocket(options.address));
     this.#clock = options.clock;
     this.#random = options.random;
     this.#log = options.log ?? silentLog;

@@ -1,12 +1,13 @@
 /**
- * Follows the Docker Engine's events, reconnecting for ever. In: the engine's API. Out: events of containers,
- * and whether the engine answers. A process that hangs keeps its connections open, so it is pinged regularly.
+ * Follows the Docker Engine's events, reconnecting for ever. In: the engine's API. Out: events of containers and
+ * volumes, and whether the engine answers. A process that hangs keeps its connections open, so it is pinged regularly.
  */
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay, type Random, type Timer } from '../../../proto/runtime/runtime.ts';
 import type { ContainerAction, EngineEvent } from '../engine.ts';
 import { jsonLines } from '../stream-decoder.ts';
+import { isAnonymousVolume } from './docker-volumes.ts';
 
 const firstReconnectMs = 100;
 const lastReconnectMs = 2_000;
@@ -55,7 +56,10 @@ async function readEvents(
   signal.addEventListener('abort', end, { once: true });
   const stopPings = startPings(source, connection);
   try {
-    const filters = JSON.stringify({ type: ['container', 'network'], event: watchedActions });
+    const filters = JSON.stringify({
+      type: ['container', 'network', 'volume'],
+      event: [...watchedActions, 'create', 'mount'],
+    });
     const events = await source.api.stream({
       method: 'GET',
       path: '/events',
@@ -116,8 +120,17 @@ interface ListedEvent {
 
 function readEvent(event: unknown): EngineEvent | undefined {
   const { Type, Action, Actor, id } = event as ListedEvent;
+  if (Type === 'volume') return readVolumeEvent(event as ListedEvent);
   const action = Action?.split(':')[0] as ContainerAction;
   const containerId = Type === 'network' ? Actor?.Attributes?.container : (Actor?.ID ?? id);
   if (containerId === undefined || !watchedActions.includes(action)) return undefined;
   return { kind: 'container', containerId, action };
+}
+
+function readVolumeEvent({ Action: action, Actor }: ListedEvent): EngineEvent | undefined {
+  const name = Actor?.ID;
+  if (name === undefined || isAnonymousVolume(name)) return undefined;
+  if (action === 'create' || action === 'destroy') return { kind: 'volume', name, action };
+  const containerId = Actor?.Attributes?.container;
+  return action === 'mount' && containerId ? { kind: 'volume', name, action, containerId } : undefined;
 }

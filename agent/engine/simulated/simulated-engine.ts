@@ -24,10 +24,12 @@ import {
   builtInNetworks,
   hasHealthCheck,
   healthCheckIn,
+  namedVolumesOf,
   networksOf,
   portsOf,
 } from './simulated-requests.ts';
 import { SimulatedStats } from './simulated-stats.ts';
+import { type SimulatedVolume, SimulatedVolumes } from './simulated-volumes.ts';
 
 const firstEphemeralPort = 32768;
 
@@ -59,16 +61,19 @@ export interface Running {
   readonly networks: readonly string[];
   /** Incremented at every start, so that events planned for an earlier run don't affect a later one. */
   run: number;
+  isStartPrevented?: boolean | undefined;
 }
 
 interface Memory {
   readonly networks: readonly (EngineNetworkRequest & { id: string })[];
-  readonly containers: readonly Pick<Running, 'state' | 'request' | 'networks'>[];
+  readonly containers: readonly Pick<Running, 'state' | 'request' | 'networks' | 'isStartPrevented'>[];
+  readonly volumes?: readonly SimulatedVolume[];
 }
 
 export class SimulatedEngine implements Engine {
   readonly execs = new SimulatedExecs(async (id) => (await this.inspect(id)).phase === 'running');
   readonly meter = new SimulatedStats();
+  readonly volumes: SimulatedVolumes;
   /** Counts of requests, for tests that check that the agent sends no unnecessary ones. */
   readonly calls = { pull: 0, create: 0, start: 0, stop: 0, remove: 0, inspect: 0, list: 0 };
   /** Signals sent to containers, oldest first. */
@@ -90,16 +95,23 @@ export class SimulatedEngine implements Engine {
     this.#options = options;
     this.clock = options.clock;
     this.#random = options.random;
+    this.volumes = new SimulatedVolumes({
+      clock: options.clock,
+      containers: this.containers,
+      requireRunning: () => this.#requireRunning(),
+      onChange: (event) => (event ? this.emit(event) : this.#saveState()),
+    });
     if (options.from !== undefined) this.#restoreState(options.from);
   }
 
   #restoreState(text: string): void {
     const memory = JSON.parse(text) as Memory;
     for (const network of memory.networks) this.#networks.set(network.name, network);
-    for (const { state, request, networks } of memory.containers) {
-      const container: Running = { state, request, networks, lines: [], run: 0 };
-      this.containers.set(state.id, container);
-      if (state.phase === 'running') this.#plan(container);
+    for (const volume of memory.volumes ?? []) this.volumes.stored.set(volume.name, volume);
+    for (const saved of memory.containers) {
+      const container: Running = { ...saved, lines: [], run: 0 };
+      this.containers.set(saved.state.id, container);
+      if (saved.state.phase === 'running') this.#plan(container);
     }
   }
 
@@ -107,11 +119,13 @@ export class SimulatedEngine implements Engine {
     if (!this.#options.remember) return;
     const memory: Memory = {
       networks: [...this.#networks.values()],
-      containers: [...this.containers.values()].map(({ state, request, networks }) => ({
+      containers: [...this.containers.values()].map(({ state, request, networks, isStartPrevented }) => ({
         state,
         request,
         networks,
+        isStartPrevented,
       })),
+      volumes: [...this.volumes.stored.values()],
     };
     this.#options.remember(JSON.stringify(memory));
   }
@@ -168,6 +182,7 @@ export class SimulatedEngine implements Engine {
         throw new ShoalError('not-found', `network ${name} not found`);
       }
     }
+    this.volumes.createMissing(request);
     const id = hexadecimal(this.#random.bytes(32));
     const state = createdContainer(id, request);
     this.containers.set(id, { state, request, lines: [], networks, run: 0 });
@@ -183,6 +198,7 @@ export class SimulatedEngine implements Engine {
     await this.take(this.#options.startMs);
     this.#requireRunning();
     this.container(containerId);
+    if (container.isStartPrevented) throw new ShoalError('not-found', 'the task of the container has ended');
     if (container.request.image.startsWith('broken:')) {
       const error = `the simulated engine cannot start ${container.request.image}`;
       container.state = { ...container.state, error, exitCode: 127 };
@@ -201,6 +217,9 @@ export class SimulatedEngine implements Engine {
       ...healthCheckIn(container.request, this.#options.knowsStartInterval !== false),
       ports: portsOf(container.request, () => this.#nextPort++),
     };
+    for (const { name } of namedVolumesOf(container.request)) {
+      this.emit({ kind: 'volume', name, action: 'mount', containerId: container.state.id });
+    }
     this.emit({ kind: 'container', containerId: container.state.id, action: 'start' });
     this.#plan(container);
   }

@@ -78,3 +78,21 @@ export function portsOf(request: ContainerRequest, nextFreePort: () => number): 
     }));
   });
 }
+
+interface RequestedMount {
+  Type: string;
+  Source?: string;
+  ReadOnly?: boolean;
+  VolumeOptions?: { Labels?: Record<string, string>; DriverConfig?: { Name?: string; Options?: object } };
+}
+
+/** The named volumes that a container mounts. */
+export function namedVolumesOf(request: ContainerRequest) {
+  const host = request.config.HostConfig as { Mounts?: RequestedMount[] } | undefined;
+  return (host?.Mounts ?? []).flatMap(({ Type, Source, ReadOnly, VolumeOptions }) => {
+    if (Type !== 'volume' || !Source) return [];
+    const { Name = 'local', Options = {} } = VolumeOptions?.DriverConfig ?? {};
+    const isExternal = Name !== 'local' || Object.keys(Options).length > 0;
+    return [{ name: Source, labels: VolumeOptions?.Labels ?? {}, isExternal, isWritable: !ReadOnly }];
+  });
+}

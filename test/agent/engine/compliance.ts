@@ -1,29 +1,12 @@
 /** The suite that every implementation of the engine must pass; run by engine.test.ts. */
 import assert from 'node:assert/strict';
-import type { ContainerRequest, Engine, EngineEvent } from '../../../agent/engine/engine.ts';
+import type { ContainerRequest, EngineEvent } from '../../../agent/engine/engine.ts';
 import { runHealthCheck } from '../../../agent/engine/health-check.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import type { ExecCommand } from '../../../proto/objects/exec-command.ts';
 import { type ErrorCode, isShoalError } from '../../../proto/runtime/errors.ts';
-
-export interface EngineUnderTest {
-  readonly engine: Engine;
-  /** References of an image that exists and of one that does not. */
-  readonly image: string;
-  readonly missingImage: string;
-  /** Configuration of a container that writes `hello` and runs until it is stopped. */
-  readonly lasting: Readonly<Record<string, unknown>>;
-  /** Image and configuration of a container that exits with 3 by itself. */
-  readonly failing: { readonly image: string; readonly config: Readonly<Record<string, unknown>> };
-  /** Image and configuration of a container that cannot be started. */
-  readonly broken: { readonly image: string; readonly config: Readonly<Record<string, unknown>> };
-  /** Lets real or virtual time pass until the promise settles. */
-  until<T>(promise: Promise<T>): Promise<T>;
-  /** Lets time pass until the condition holds. */
-  waitFor(condition: () => boolean): Promise<void>;
-  /** Writes the container's first line on engines whose containers can't. */
-  speak?(containerId: string): void;
-}
+import type { EngineUnderTest } from './engine-under-test.ts';
+import { volumeCompliance } from './volume-compliance.ts';
 
 const mark = 'shoal.test.compliance';
 
@@ -71,6 +54,8 @@ export function engineCompliance(make: () => Promise<EngineUnderTest>): void {
       await it_.engine.removeNetwork(name);
     }
   });
+
+  volumeCompliance(() => it_, made);
 
   it('describes itself', async () => {
     const description = await it_.engine.describe();

@@ -29,6 +29,7 @@ import { preview } from '../../../manager/preview.ts';
 import { changesOfMoves, movesOf } from '../../../manager/scheduler/rebalance.ts';
 import { Store } from '../../../manager/store/store.ts';
 import { UsageHistory } from '../../../manager/usage/usage-history.ts';
+import { VolumeHosts } from '../../../manager/volumes/volume-hosts.ts';
 import type { EndpointsAnswer } from '../../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../../proto/generated/shoal/v1/EndpointsQuestion.ts';
 import type { ProgrammedResponse } from '../../../proto/generated/shoal/v1/ProgrammedResponse.ts';
@@ -247,6 +248,12 @@ export class TestHost implements ApiHost {
       commands: this.commands,
       backup: (key) => host.#backup(key),
       maintenance: new Maintenance(this.store, this.clock),
+      volumeHosts: new VolumeHosts({
+        store: this.store,
+        propose: async (changes) => this.apply(changes),
+        clock: this.clock,
+        log: silentLog,
+      }),
       usage: async (ids) => ({ ...this.usage.read(ids, this.clock.monotonicMs()), period_ms: 60_000 }),
       dataPlanes: {
         programmed: () => (this.refusal ? Promise.reject(this.refusal) : Promise.resolve(this.programmed)),

@@ -165,6 +165,16 @@ export function engineOf(process: SimulatedProcess, engine: Engine): Engine {
   return {
     execs: engine.execs,
     meter: engine.meter,
+    volumes: {
+      list: () => call(() => engine.volumes.list()),
+      inspect: (name) => call(() => engine.volumes.inspect(name)),
+      create: (name, labels) => call(() => engine.volumes.create(name, labels)),
+      remove: (name) => call(() => engine.volumes.remove(name)),
+      containersUsing: (name) => call(() => engine.volumes.containersUsing(name)),
+      writeMarker: (name, marker) => call(() => engine.volumes.writeMarker(name, marker)),
+      measure: (name, signal) => call(() => engine.volumes.measure(name, signal)),
+      preventStart: (containerId) => call(() => engine.volumes.preventStart(containerId)),
+    },
     describe: () => call(() => engine.describe()),
     pull: (image, registryAuth, signal) => call(() => engine.pull(image, registryAuth, signal)),
     create: (request) => call(() => engine.create(request)),

@@ -1,0 +1,52 @@
+/** The named volumes of an engine, with the cluster's markers. Part of the engine's contract (engine.ts). */
+import type { VolumeMarker } from '../../proto/objects/volume.ts';
+import type { VolumeSize } from '../../proto/volumes/requests.ts';
+
+export interface EngineVolume {
+  readonly name: string;
+  readonly labels: Readonly<Record<string, string>>;
+  /** It has another driver than `local`, or options. Such a volume has neither `directory` nor `marker`. */
+  readonly isExternal: boolean;
+  /**
+   * The directory with its data; absent where this process can't see it, and on a simulated engine. Tasks control
+   * everything in it, so no link in it may be followed.
+   */
+  readonly directory?: string;
+  readonly marker?: VolumeMarker;
+}
+
+/** A container that mounts a volume. */
+export interface VolumeContainer {
+  readonly id: string;
+  readonly name: string;
+  readonly labels: Readonly<Record<string, string>>;
+  /** A paused container is `running`. */
+  readonly phase: 'created' | 'running' | 'ended';
+  readonly isWriter: boolean;
+  /** Whether preventStart has succeeded for it. */
+  readonly isStartPrevented: boolean;
+}
+
+export interface EngineVolumes {
+  /** Without anonymous volumes. */
+  list(): Promise<EngineVolume[]>;
+  inspect(name: string): Promise<EngineVolume | undefined>;
+  /** Creates a local volume. One that exists stays as it is, with its labels. */
+  create(name: string, labels: Readonly<Record<string, string>>): Promise<EngineVolume>;
+  /** 'not-found' when it is missing, 'already-exists' while any container mounts it. */
+  remove(name: string): Promise<void>;
+  /** Running or not. */
+  containersUsing(name: string): Promise<VolumeContainer[]>;
+  /**
+   * Replaces the marker durably; undefined removes it. Resolves with false when the volume is missing or can't have a
+   * marker here. Two calls for one volume must not overlap.
+   */
+  writeMarker(name: string, marker: VolumeMarker | undefined): Promise<boolean>;
+  /** Undefined when the volume is missing or its data can't be seen. */
+  measure(name: string, signal?: AbortSignal): Promise<VolumeSize | undefined>;
+  /**
+   * Makes every later start of a container fail, so that it never writes to its volumes again. Its logs and files stay.
+   * Resolves with false when it runs or is gone, or the engine can't do this.
+   */
+  preventStart(containerId: string): Promise<boolean>;
+}

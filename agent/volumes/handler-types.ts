@@ -1,0 +1,40 @@
+/** What a handler of the leader's requests about volumes gets and returns. */
+import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
+import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
+import type {
+  VolumeProgressOf,
+  VolumeRequestKind,
+  VolumeRequestOf,
+  VolumeResponseOf,
+} from '../../proto/volumes/requests.ts';
+import type { Engine } from '../engine/engine.ts';
+import type { LocalVolumes } from './local-volumes.ts';
+
+/** The parts of the agent that handlers may use. */
+export interface VolumeContext {
+  readonly volumes: LocalVolumes;
+  readonly engine: Engine;
+  readonly nodeId: () => string;
+  readonly identity: () => NodeIdentity;
+  /** The daemon's directories: on the disk, and in memory. */
+  readonly dataDir: string;
+  readonly runDir: string;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+}
+
+export interface VolumeCall<Kind extends VolumeRequestKind> {
+  /** Aborts when the leader cancels the request, and when the stream to the leader ends. */
+  readonly signal: AbortSignal;
+  /** Each call sends a message. */
+  progress(progress: VolumeProgressOf<Kind>): void;
+}
+
+/** Requests run concurrently. The code and message of an error reach the caller. */
+export type VolumeHandlers<Kinds extends VolumeRequestKind = VolumeRequestKind> = {
+  readonly [Kind in Kinds]: (
+    request: VolumeRequestOf<Kind>,
+    call: VolumeCall<Kind>,
+  ) => Promise<VolumeResponseOf<Kind>>;
+};

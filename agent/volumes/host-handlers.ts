@@ -1,0 +1,25 @@
+/** Measures, marks and removes volumes for the leader. */
+import type { VolumeMarker } from '../../proto/objects/volume.ts';
+import type { HostRequests } from '../../proto/volumes/requests.ts';
+import type { VolumeContext, VolumeHandlers } from './handler-types.ts';
+
+export function hostHandlers({ volumes }: VolumeContext): VolumeHandlers<keyof HostRequests> {
+  return {
+    async measure({ names }, { signal }) {
+      const sizes = [];
+      for (const name of names) {
+        const size = await volumes.measure(name, signal);
+        if (size) sizes.push({ name, ...size });
+      }
+      return { sizes };
+    },
+    async mark({ name, marker }) {
+      // The volume may have changed since the inventory by which the leader decided.
+      const isAllowed = (stored: VolumeMarker | undefined) =>
+        !stored ||
+        (stored.Generation > 0 && (stored.ID !== marker.ID || stored.Generation <= marker.Generation));
+      return { isMarked: await volumes.writeMarker(name, marker, isAllowed) };
+    },
+    remove: async ({ name }) => ({ existed: await volumes.remove(name) }),
+  };
+}

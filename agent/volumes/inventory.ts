@@ -1,0 +1,103 @@
+/**
+ * Reports the node's volumes to the leader. In: notices of changes. Out: the complete list, whenever it differs from the
+ * last one sent. It has no timer while nothing changes.
+ */
+import pLimit from 'p-limit';
+import type { VolumeCopy } from '../../proto/objects/volume.ts';
+import { messageOf } from '../../proto/runtime/errors.ts';
+import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
+import { maxReportedVolumes } from '../../proto/volumes/messages.ts';
+import type { EngineVolume } from '../engine/engine-volumes.ts';
+import type { LocalVolumes } from './local-volumes.ts';
+
+/** Changes within this time share a report. */
+const gatherMs = 20;
+/** During a burst of changes, reports are this far apart: each is a write of all managers. */
+const burstIntervalMs = 500;
+const retryMs = 5_000;
+
+type Send = (copies: readonly VolumeCopy[]) => void;
+
+export class Inventory {
+  readonly #volumes: LocalVolumes;
+  readonly #clock: Clock;
+  readonly #log: Log;
+  /** One listing at a time, so that an older one never follows a newer one. */
+  readonly #listings = pLimit(1);
+  #send: Send | undefined;
+  #sent: string | undefined;
+  #timer: Timer | undefined;
+  #listedAtMs = Number.NEGATIVE_INFINITY;
+  #hasWarned = false;
+
+  constructor({ volumes, clock, log }: { volumes: LocalVolumes; clock: Clock; log: Log }) {
+    this.#volumes = volumes;
+    this.#clock = clock;
+    this.#log = log;
+  }
+
+  /** Reports by `send` from now on, beginning at once; undefined: nothing is reported. */
+  connect(send: Send | undefined): void {
+    this.#send = send;
+    this.reportAgain();
+  }
+
+  /** Reports even if nothing has changed. */
+  reportAgain(): void {
+    this.#sent = undefined;
+    this.#timer?.cancel();
+    this.#timer = undefined;
+    void this.report();
+  }
+
+  /** To be called when a volume or a marker may have changed. */
+  onChange(): void {
+    this.#reportIn(Math.max(gatherMs, this.#listedAtMs + burstIntervalMs - this.#clock.monotonicMs()));
+  }
+
+  /** Resolves when all earlier changes are sent, or the engine has failed to list them; it is then asked again later. */
+  report(): Promise<void> {
+    return this.#listings(async () => {
+      const send = this.#send;
+      if (!send) return;
+      try {
+        const copies = this.#bounded(await this.#volumes.list()).map(copyOf);
+        const text = JSON.stringify(copies);
+        if (send !== this.#send || text === this.#sent) return;
+        this.#sent = text;
+        send(copies);
+      } catch (error) {
+        this.#log.debug({ reason: messageOf(error) }, 'the volumes of this node could not be listed');
+        this.#reportIn(retryMs);
+      }
+    });
+  }
+
+  #reportIn(delayMs: number): void {
+    if (!this.#send) return;
+    this.#timer ??= this.#clock.after(delayMs, () => {
+      this.#timer = undefined;
+      this.#listedAtMs = this.#clock.monotonicMs();
+      // A listing that has not begun yet will include the change.
+      if (this.#listings.pendingCount === 0) void this.report();
+    });
+  }
+
+  /** Marked volumes come first, because the leader takes one that is not reported for lost. */
+  #bounded(volumes: EngineVolume[]): EngineVolume[] {
+    if (volumes.length > maxReportedVolumes && !this.#hasWarned) {
+      this.#hasWarned = true;
+      this.#log.warn(
+        { volumes: volumes.length, limit: maxReportedVolumes },
+        'this node has more named volumes than it can report, so the cluster does not know all of them: remove unused ones',
+      );
+    }
+    return volumes
+      .sort((a, b) => Number(!a.marker) - Number(!b.marker) || (a.name < b.name ? -1 : 1))
+      .slice(0, maxReportedVolumes);
+  }
+}
+
+function copyOf({ name, isExternal, marker }: EngineVolume): VolumeCopy {
+  return { Name: name, ...(isExternal && { IsExternal: true }), ...(marker && { Marker: marker }) };
+}

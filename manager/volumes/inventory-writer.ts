@@ -1,0 +1,96 @@
+/**
+ * Stores the volumes that nodes report. In: inventories. Out: changes of node.Volumes, for many nodes in one entry. An
+ * inventory that the store has already costs no entry.
+ */
+import type { NodeId } from '../../proto/objects/ids.ts';
+import type { VolumeCopy } from '../../proto/objects/volume.ts';
+import { messageOf } from '../../proto/runtime/errors.ts';
+import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
+import type { Change, Propose } from '../model/change.ts';
+import type { View } from '../model/view.ts';
+
+const retryMs = 1_000;
+/** An entry takes no further node once it has this many volumes. */
+const volumesPerEntry = 5_000;
+
+export interface InventoryWriterOptions {
+  readonly store: View;
+  readonly propose: Propose;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+interface Unstored {
+  readonly copies: readonly VolumeCopy[];
+  /** Also those of earlier inventories that this one replaced. */
+  readonly waiters: (() => void)[];
+}
+
+export class InventoryWriter {
+  readonly #options: InventoryWriterOptions;
+  /** An inventory stays here until its entry is applied. */
+  readonly #unstored = new Map<NodeId, Unstored>();
+  #isWriting = false;
+  #isStopped = false;
+  #retry: Timer | undefined;
+
+  constructor(options: InventoryWriterOptions) {
+    this.#options = options;
+  }
+
+  /** Calls `onStored` when the store has this inventory or a later one, unless the writer stops before. */
+  write(nodeId: NodeId, copies: readonly VolumeCopy[], onStored: () => void): void {
+    const earlier = this.#unstored.get(nodeId);
+    if (!earlier && this.#isStored(nodeId, copies)) {
+      onStored();
+      return;
+    }
+    this.#unstored.set(nodeId, { copies, waiters: [...(earlier?.waiters ?? []), onStored] });
+    if (!this.#isWriting) void this.#writeAll();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#retry?.cancel();
+  }
+
+  #isStored(nodeId: NodeId, copies: readonly VolumeCopy[]): boolean {
+    const node = this.#options.store.get('node', nodeId);
+    return !node || JSON.stringify(node.Volumes ?? []) === JSON.stringify(copies);
+  }
+
+  async #writeAll(): Promise<void> {
+    const { clock, log } = this.#options;
+    this.#isWriting = true;
+    try {
+      while (this.#unstored.size > 0 && !this.#isStopped) await this.#writeEntry();
+      this.#isWriting = false;
+    } catch (error) {
+      if (this.#isStopped) return;
+      log.debug({ error: messageOf(error) }, 'the volumes of nodes can’t be stored yet; trying again');
+      this.#retry = clock.after(retryMs, () => void this.#writeAll());
+    }
+  }
+
+  async #writeEntry(): Promise<void> {
+    const batch: [NodeId, Unstored][] = [];
+    let count = 0;
+    for (const entry of this.#unstored) {
+      batch.push(entry);
+      count += entry[1].copies.length + 1;
+      if (count >= volumesPerEntry) break;
+    }
+    // Also what equals the stored inventory, because an entry that seemed to fail may still be applied.
+    const isRetry = this.#retry !== undefined;
+    const changes = batch
+      .filter(([id, { copies }]) => isRetry || !this.#isStored(id, copies))
+      .map(([id, { copies }]): Change => ({ op: 'merge', kind: 'node', id, fields: { Volumes: copies } }));
+    if (changes.length > 0) await this.#options.propose(changes);
+    this.#retry = undefined;
+    for (const [nodeId, written] of batch) {
+      if (this.#unstored.get(nodeId) !== written) continue;
+      this.#unstored.delete(nodeId);
+      for (const onStored of written.waiters) onStored();
+    }
+  }
+}

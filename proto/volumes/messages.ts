@@ -1,0 +1,58 @@
+/** Converts inventories and replies to and from the messages of the service Volumes. Pure. */
+import type { VolumeInventory } from '../generated/shoal/v1/VolumeInventory.ts';
+import type { VolumeReply } from '../generated/shoal/v1/VolumeReply.ts';
+import { asId, type VolumeId } from '../objects/ids.ts';
+import type { VolumeCopy } from '../objects/volume.ts';
+import { asShoalError, isErrorCode, ShoalError } from '../runtime/errors.ts';
+
+/** A node reports at most this many volumes, because each change writes all of them to the log. */
+export const maxReportedVolumes = 5_000;
+/** Volumes are directories, whose names can't be longer. */
+const maxNameLength = 255;
+const maxIdLength = 64;
+
+export function wireInventory(copies: readonly VolumeCopy[]): VolumeInventory {
+  return {
+    volumes: copies.map(({ Name, IsExternal, Marker }) => ({
+      name: Name,
+      ...(IsExternal && { is_external: true }),
+      ...(Marker && { marker_id: Marker.ID, marker_generation: Marker.Generation }),
+    })),
+  };
+}
+
+/** Sorted by name, and within the limits whatever the node has sent. */
+export function inventoryOfWire({ volumes = [] }: VolumeInventory): VolumeCopy[] {
+  const byName = new Map<string, VolumeCopy>();
+  for (const entry of volumes.slice(0, maxReportedVolumes)) {
+    const { name = '', is_external, marker_id: id = '', marker_generation: Generation = 0 } = entry;
+    if (name === '' || name.length > maxNameLength || id.length > maxIdLength) continue;
+    byName.set(name, {
+      Name: name,
+      ...(is_external && { IsExternal: true }),
+      ...(id !== '' && { Marker: { ID: asId<VolumeId>(id), Generation } }),
+    });
+  }
+  return [...byName.values()].sort((a, b) => (a.Name < b.Name ? -1 : 1));
+}
+
+/** The reply with the result or the error of `work`. Never rejects. */
+export function replyOf(work: Promise<unknown>): Promise<VolumeReply> {
+  return work.then(
+    (value) => ({ json: JSON.stringify(value ?? null) }),
+    (error: unknown) => {
+      const { code, message } = asShoalError(error);
+      return { error_code: code, error_message: message };
+    },
+  );
+}
+
+/** The result in a reply; throws its error. */
+export function resultOf<Result>({ json = '', error_code: code, error_message = '' }: VolumeReply): Result {
+  if (code) throw new ShoalError(isErrorCode(code) ? code : 'internal', error_message);
+  try {
+    return JSON.parse(json);
+  } catch (cause) {
+    throw new ShoalError('internal', 'the node’s response about its volumes is not JSON', { cause });
+  }
+}

@@ -1,0 +1,21 @@
+/** What the compliance suites need to know of an engine. */
+import type { Engine } from '../../../agent/engine/engine.ts';
+
+export interface EngineUnderTest {
+  readonly engine: Engine;
+  /** References of an image that exists and of one that does not. */
+  readonly image: string;
+  readonly missingImage: string;
+  /** Configuration of a container that writes `hello` and runs until it is stopped. */
+  readonly lasting: Readonly<Record<string, unknown>>;
+  /** Image and configuration of a container that exits with 3 by itself. */
+  readonly failing: { readonly image: string; readonly config: Readonly<Record<string, unknown>> };
+  /** Image and configuration of a container that cannot be started. */
+  readonly broken: { readonly image: string; readonly config: Readonly<Record<string, unknown>> };
+  /** Lets real or virtual time pass until the promise settles. */
+  until<T>(promise: Promise<T>): Promise<T>;
+  /** Lets time pass until the condition holds. */
+  waitFor(condition: () => boolean): Promise<void>;
+  /** Writes the container's first line on engines whose containers can't. */
+  speak?(containerId: string): void;
+}
