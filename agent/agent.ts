@@ -71,6 +71,7 @@ export class Agent {
       log,
       taskStore: this.#taskStore,
       files: this.#files,
+      volumes,
       reporter,
       node: () => describer.forTasks(this.#nodeId),
       dockerSocket: this.#dockerSocket,

@@ -11,12 +11,15 @@ import { nanosecondsOf } from '../../proto/rpc/wire-values.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { hostOf } from '../../proto/syntax/ip-address.ts';
 import { expand, type TemplateValues } from '../../proto/syntax/template.ts';
+import { taskVolumesLabel } from '../../proto/volumes/task-volumes.ts';
 import type { WireTask } from '../message-conversion.ts';
 import type { ContainerRequest } from './engine.ts';
 import { privilegedConfig } from './host-privileges.ts';
 
 export const nodeIdLabel = 'com.docker.swarm.node.id';
 export const taskIdLabel = 'com.docker.swarm.task.id';
+export const taskNameLabel = 'com.docker.swarm.task.name';
+export const serviceIdLabel = 'com.docker.swarm.service.id';
 
 /** Docker's time between the stop signal and the kill when a service sets none. */
 const defaultStopGraceMs = 10_000;
@@ -115,16 +118,28 @@ export function templateValues(task: WireTask, node: NodeForTasks): TemplateValu
 
 /** The labels of a task's container: its own, and those that Docker's tools search for. */
 export function containerLabels(task: WireTask, node: NodeForTasks): Record<string, string> {
+  const { [taskVolumesLabel]: _, ...annotations } = task.annotations?.labels ?? {};
   return {
     ...containerOf(task).labels,
-    ...task.annotations?.labels,
+    ...annotations,
     'com.docker.swarm.task': '',
     [taskIdLabel]: task.id ?? '',
-    'com.docker.swarm.task.name': taskName(task),
+    [taskNameLabel]: taskName(task),
     [nodeIdLabel]: node.id,
-    'com.docker.swarm.service.id': task.service_id ?? '',
+    [serviceIdLabel]: task.service_id ?? '',
     'com.docker.swarm.service.name': task.service_annotations?.name ?? '',
   };
+}
+
+/** The named volumes that a task mounts. Throws `invalid-argument` for an invalid template. */
+export function namedVolumes(task: WireTask, node: NodeForTasks) {
+  return (containerOf(task).mounts ?? [])
+    .filter(({ type, source }) => type === 'VOLUME' && source)
+    .map(({ source = '', readonly, volume_options }) => ({
+      name: expand(source, templateValues(task, node)),
+      isWritable: readonly !== true,
+      labels: volume_options?.labels ?? {},
+    }));
 }
 
 /**

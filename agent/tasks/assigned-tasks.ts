@@ -20,6 +20,8 @@ import {
 } from '../message-conversion.ts';
 import { TaskNetworks } from '../network/bridge/task-networks.ts';
 import type { StatusReporter } from '../status-reporter.ts';
+import type { LocalVolumes } from '../volumes/local-volumes.ts';
+import { StartGuard } from '../volumes/start-guard.ts';
 import { type Contact, IsolationMonitor } from './isolation-monitor.ts';
 import type { TaskSecrets } from './secret-files.ts';
 import { TaskController, type TaskControllerOptions } from './task-controller.ts';
@@ -33,7 +35,9 @@ const simultaneousStarts = 40;
 const firstRetryMs = 250;
 const lastRetryMs = 5_000;
 
-export interface WorkerOptions extends Omit<TaskControllerOptions, 'networks' | 'payloads' | 'semaphore'> {
+export interface WorkerOptions
+  extends Omit<TaskControllerOptions, 'networks' | 'payloads' | 'semaphore' | 'volumeGuard'> {
+  readonly volumes: LocalVolumes;
   readonly taskStore: TaskStore;
   readonly reporter: StatusReporter;
   /** Called with every event of the engine, after the tasks have handled it. */
@@ -84,7 +88,10 @@ export class Worker {
       );
       this.#tasks.get(taskId)?.isolate();
     });
-    this.#controllerOptions = { ...options, networks: this.networks, payloads, semaphore };
+    const isWanted = (taskId: string) =>
+      this.#tasks.get(taskId)?.isWanted ?? this.#storedStatuses.has(taskId);
+    const volumeGuard = new StartGuard({ ...options, isWanted });
+    this.#controllerOptions = { ...options, networks: this.networks, payloads, semaphore, volumeGuard };
   }
 
   /**
@@ -290,6 +297,8 @@ export class Worker {
     } else if (event.kind === 'container') {
       const taskId = this.#taskOf.get(event.containerId);
       if (taskId !== undefined) this.#tasks.get(taskId)?.onContainerChange(event.action);
+    } else if (event.action === 'mount') {
+      void this.#controllerOptions.volumeGuard.onMounted(event.name, event.containerId);
     }
     this.#options.onEngineEvent?.(event);
   }

@@ -16,6 +16,7 @@ import type { ContainerRequest, ContainerState, Engine } from '../engine/engine.
 import { isMissingNetwork } from '../engine/network-refusals.ts';
 import type { WireTask } from '../message-conversion.ts';
 import type { TaskNetworks } from '../network/bridge/task-networks.ts';
+import type { StartGuard } from '../volumes/start-guard.ts';
 import { hostsFile } from './hosts-file.ts';
 import type { ProgressReporter } from './progress-reporter.ts';
 import { networkFiles, planFiles, type TaskFiles, type TaskSecrets } from './secret-files.ts';
@@ -28,6 +29,7 @@ export interface PreparationOptions {
   readonly networks: TaskNetworks;
   readonly files: TaskFiles;
   readonly payloads: TaskSecrets;
+  readonly volumeGuard: StartGuard;
   /** Absent where tasks get the engine's own socket. */
   readonly dockerSocket?: DockerSocket | undefined;
 }
@@ -81,10 +83,12 @@ export async function prepareContainer(
 export async function createContainer(
   currentTask: () => WireTask,
   { request, onCreated }: PreparedContainer,
-  { engine, networks }: PreparationOptions,
+  { engine, networks, volumeGuard }: PreparationOptions,
   onContainer: (container: ContainerState) => void,
   signal: AbortSignal,
 ): Promise<boolean> {
+  // Only now, because the engine would create a volume that was removed while the image was pulled.
+  await volumeGuard.beforeCreate(currentTask());
   for (let attempt = 1; !signal.aborted; attempt += 1) {
     try {
       const { id } = await engine.create(request);

@@ -4,7 +4,7 @@
  * does not answer it waits; a task never fails because the engine is unavailable.
  */
 import type { LimitFunction } from 'p-limit';
-import { taskStateRank } from '../../proto/objects/task-state.ts';
+import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import { parseRotation, rotateLabel } from '../../proto/options/rotation.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
@@ -65,7 +65,7 @@ export class TaskController {
   #retryMs = firstRetryMs;
   readonly #health: HealthMonitor;
   readonly #progress: ProgressReporter;
-  /** Cancels a preparation that is no longer needed. */
+  /** Cancels a preparation, or the wait before a start, that is no longer needed. */
   #preparing: AbortController | undefined;
   /** Whether the task was prepared again because its network was gone; that happens only once. */
   #wasPreparedAgain = false;
@@ -73,6 +73,7 @@ export class TaskController {
   #restoredStarts = 0;
   /** Its secrets or configs have other versions than the files that were written. */
   #isRotated = false;
+  #hasContainerEnded = false;
 
   constructor(
     task: WireTask,
@@ -114,6 +115,11 @@ export class TaskController {
     return typeof this.#view === 'object' ? this.#view.id : this.status.container?.id;
   }
 
+  /** Whether the task runs or may still start, as far as this node knows. */
+  get isWanted(): boolean {
+    return (this.#desired === 'ready' || this.#desired === 'running') && !isTerminal(this.status.state);
+  }
+
   start(): void {
     this.#wake();
   }
@@ -145,8 +151,9 @@ export class TaskController {
 
   /** To be called for events of the task's container. */
   onContainerChange(action: ContainerAction): void {
-    // Only this controller starts the container, and inspects it afterwards.
-    if (action !== 'start') this.#inspectAgain();
+    if (action === 'die') this.#hasContainerEnded = true;
+    // This controller inspects the container after its own start. Any later start is somebody else's.
+    if (action !== 'start' || this.#hasContainerEnded || isTerminal(this.status.state)) this.#inspectAgain();
   }
 
   #inspectAgain(): void {
@@ -296,12 +303,17 @@ export class TaskController {
   async #start(): Promise<void> {
     const view = this.#view;
     if (typeof view !== 'object') return;
+    const abort = new AbortController();
     try {
-      const started = this.#options.semaphore(() => this.#options.engine.start(view.id));
-      await this.#progress.during('waiting for the engine to start its container', started);
-      await this.#inspect();
+      const refusal = await this.#startGuarded(view.id, abort);
+      if (refusal === undefined) await this.#inspect();
+      else this.#advance('rejected', 'starting', refusal);
     } catch (error) {
       if (isShoalError(error, 'unavailable')) throw error;
+      if (abort.signal.aborted) {
+        this.#isStale = true;
+        return;
+      }
       if (isMissingNetwork(error) && !this.#wasPreparedAgain) {
         this.#wasPreparedAgain = true;
         this.#options.networks.forget();
@@ -320,6 +332,27 @@ export class TaskController {
       // The engine gives a container that could not start an exit code, such as 127 for an unknown program.
       await this.#inspect();
       this.#advance('failed', this.status.message, `starting container failed: ${messageOf(error)}`);
+    }
+  }
+
+  /** Resolves with the reason when the task must not start on its volumes. */
+  async #startGuarded(containerId: string, abort: AbortController): Promise<string | undefined> {
+    const { engine, semaphore, volumeGuard } = this.#options;
+    this.#preparing = abort;
+    try {
+      return await volumeGuard.start({
+        task: () => this.#task,
+        containerId,
+        signal: abort.signal,
+        onWait: (message) => this.#reportProgress(message),
+        start: () =>
+          this.#progress.during(
+            'waiting for the engine to start its container',
+            semaphore(() => engine.start(containerId)),
+          ),
+      });
+    } finally {
+      this.#preparing = undefined;
     }
   }
 
@@ -393,6 +426,9 @@ export class TaskController {
 
   #advance(state: AgentStatus['state'], message: string, err: string): void {
     this.#status.advance(state, message, err, this.#view === 'unknown');
+    const view = this.#view;
+    if (isTerminal(state) && typeof view === 'object')
+      void this.#options.volumeGuard.onEnded(this.#task, view.id);
   }
 
   #waitForEngine(error: unknown): void {

@@ -13,6 +13,8 @@ import {
 } from '../../../../agent/network/bridge/bridge-plan.ts';
 import { TaskNetworks } from '../../../../agent/network/bridge/task-networks.ts';
 import { TaskController } from '../../../../agent/tasks/task-controller.ts';
+import { LocalVolumes } from '../../../../agent/volumes/local-volumes.ts';
+import { StartGuard } from '../../../../agent/volumes/start-guard.ts';
 import { networkIdLabel } from '../../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { silentLog } from '../../../../proto/runtime/runtime.ts';
@@ -195,15 +197,15 @@ function driverOf(
   clock: VirtualClock,
   networks: TaskNetworks,
 ): TaskController {
+  const node = () => ({ id: nodeId, hostname: 'host-1', architecture: '', os: '' });
+  const shared = { engine, clock, log: silentLog, node };
   return new TaskController(
     task,
     statusOfWire({ state: 'ASSIGNED' }),
     'absent',
     {
-      engine,
-      clock,
-      log: silentLog,
-      node: () => ({ id: nodeId, hostname: 'host-1', architecture: '', os: '' }),
+      ...shared,
+      volumeGuard: new StartGuard({ ...shared, volumes: new LocalVolumes(engine), isWanted: () => true }),
       networks,
       files: new MemoryTaskFiles(),
       payloads: { secret: () => undefined, config: () => undefined },

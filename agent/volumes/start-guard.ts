@@ -1,0 +1,241 @@
+/**
+ * Protects a task's named volumes when its container is created, starts and ends. In: the task, with the records of its
+ * volumes. Out: new volumes and their markers, a refusal, or a wait for the previous writer. A task without named
+ * volumes causes no request to the engine.
+ */
+import pLimit from 'p-limit';
+import type { VolumeMarker } from '../../proto/objects/volume.ts';
+import { allowsOverlap } from '../../proto/options/volume-mounts.ts';
+import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { type Clock, delay, type Log, untilAborted } from '../../proto/runtime/runtime.ts';
+import type { TaskVolume } from '../../proto/volumes/task-volumes.ts';
+import { containerLabels, type NodeForTasks, namedVolumes, nodeIdLabel } from '../engine/container-spec.ts';
+import type { Engine } from '../engine/engine.ts';
+import type { VolumeContainer } from '../engine/engine-volumes.ts';
+import type { WireTask } from '../message-conversion.ts';
+import type { LocalVolumes } from './local-volumes.ts';
+import { isPredecessor, isRetired, recordedVolumes, refusalOf, waitMessage } from './start-rules.ts';
+
+const firstPollMs = 50;
+const longestPollMs = 1_000;
+
+export interface StartGuardOptions {
+  readonly engine: Engine;
+  readonly volumes: LocalVolumes;
+  readonly node: () => NodeForTasks;
+  /** Whether the managers may still want a task of this node to run. */
+  readonly isWanted: (taskId: string) => boolean;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+export interface GuardedStart {
+  /** A function, because the managers may send the task again while it waits. */
+  readonly task: () => WireTask;
+  readonly containerId: string;
+  /** Aborts when the task is no longer wanted. */
+  readonly signal: AbortSignal;
+  onWait(message: string): void;
+  /** Asks the engine to start the container. */
+  start(): Promise<void>;
+}
+
+interface Writer {
+  readonly volume: string;
+  readonly container: VolumeContainer;
+}
+
+export class StartGuard {
+  readonly #options: StartGuardOptions;
+  /** Creations and first starts. One at a time, so that a start that fails can't undo the marker of one that succeeded. */
+  readonly #firstUses = pLimit(1);
+  /** The containers that are being started. */
+  readonly #starting = new Set<string>();
+  /** For each search for writers in progress, the containers that were being started since it began. */
+  readonly #searches = new Set<Set<string>>();
+
+  constructor(options: StartGuardOptions) {
+    this.#options = options;
+  }
+
+  /** Throws 'failed-precondition' when the task must be rejected. Creates the volumes that may be new. */
+  async beforeCreate(task: WireTask): Promise<void> {
+    const { records, found, refusal } = await this.#check(task);
+    if (refusal) throw new ShoalError('failed-precondition', refusal);
+    for (const record of records.filter((_, at) => !found[at])) {
+      await this.#firstUses(() => this.#create(task, record));
+    }
+  }
+
+  /** Resolves with the reason when the task must be rejected. Throws the error of the start, and when `signal` aborts. */
+  async start(start: GuardedStart): Promise<string | undefined> {
+    const names = namedVolumes(start.task(), this.#options.node()).map(({ name }) => name);
+    if (names.length === 0) {
+      await start.start();
+      return undefined;
+    }
+    try {
+      await this.#awaitWriters(start);
+      const found = await Promise.all(names.map((name) => this.#options.volumes.inspect(name)));
+      const isFirstUse = found.some((volume) => volume?.marker?.Generation === 0);
+      return await (isFirstUse
+        ? this.#firstUses(() => this.#checkAndStart(start))
+        : this.#checkAndStart(start));
+    } finally {
+      this.#starting.delete(start.containerId);
+    }
+  }
+
+  /** To be called when a task has ended. A failure does no harm, because the next writer does the same. */
+  async onEnded(task: WireTask, containerId: string): Promise<void> {
+    try {
+      if (this.#exclusiveVolumes(task).length > 0)
+        await this.#options.engine.volumes.preventStart(containerId);
+    } catch (error) {
+      this.#options.log.debug(
+        { task: task.id, reason: messageOf(error) },
+        'an ended container can be started again',
+      );
+    }
+  }
+
+  /** To be called when a container mounts a volume. Users may fill one that no task has used, such as from a backup. */
+  async onMounted(name: string, containerId: string): Promise<void> {
+    const { volumes, node, log } = this.#options;
+    try {
+      if ((await volumes.readMarker(name))?.Generation !== 0) return;
+      const container = (await volumes.containersUsing(name)).find(({ id }) => id === containerId);
+      if (container && (!container.isWriter || container.labels[nodeIdLabel] === node().id)) return;
+      await this.#firstUses(() => this.#removeUnusedMarker(name));
+    } catch (error) {
+      log.warn(
+        { volume: name, reason: messageOf(error) },
+        'a volume that a container has mounted can’t be checked',
+      );
+    }
+  }
+
+  async #check(task: WireTask) {
+    const { volumes, node } = this.#options;
+    const records = recordedVolumes(task);
+    const found = await Promise.all(records.map(({ name }) => volumes.inspect(name)));
+    const refusal = records.map((record, at) => refusalOf(record, found[at], node().hostname)).find(Boolean);
+    return { records, found, refusal };
+  }
+
+  async #create(task: WireTask, { name, id }: TaskVolume): Promise<void> {
+    const { volumes, node } = this.#options;
+    if (await volumes.inspect(name)) return;
+    const labels = namedVolumes(task, node()).find((mount) => mount.name === name)?.labels ?? {};
+    const unused = { ID: id, Generation: 0 };
+    await volumes.showingMarker(name, unused, async () => {
+      await volumes.create(name, labels);
+      await volumes.writeMarker(name, unused, (stored) => !stored);
+    });
+  }
+
+  #removeUnusedMarker(name: string): Promise<boolean> {
+    return this.#options.volumes.writeMarker(name, undefined, (stored) => stored?.Generation === 0);
+  }
+
+  #exclusiveVolumes(task: WireTask): string[] {
+    const written = namedVolumes(task, this.#options.node()).filter(({ isWritable }) => isWritable);
+    if (written.length === 0 || allowsOverlap(task.service_annotations?.labels ?? {})) return [];
+    return [...new Set(written.map(({ name }) => name))];
+  }
+
+  /** Resolves when no previous writer runs or can start. The container then counts as starting. */
+  async #awaitWriters({ task, containerId, signal, onWait }: GuardedStart): Promise<void> {
+    const { clock, node } = this.#options;
+    for (let waitMs = firstPollMs; ; waitMs = Math.min(waitMs * 2, longestPollMs)) {
+      const starting = new Set(this.#starting);
+      this.#searches.add(starting);
+      let writers: Writer[];
+      try {
+        writers = await this.#previousWriters(task(), containerId);
+      } finally {
+        this.#searches.delete(starting);
+      }
+      const active = writers.find(
+        ({ container }) => container.phase === 'running' || starting.has(container.id),
+      );
+      if (!active) {
+        for (const containers of [this.#starting, ...this.#searches]) containers.add(containerId);
+        return;
+      }
+      onWait(waitMessage(active.container, active.volume, node().id));
+      await untilAborted(delay(clock, waitMs), signal);
+    }
+  }
+
+  /** The containers that must not run together with the task's. Those of this node that have ended can't start again. */
+  async #previousWriters(task: WireTask, ownId: string): Promise<Writer[]> {
+    const { engine, volumes, isWanted } = this.#options;
+    const node = this.#options.node();
+    const own = containerLabels(task, node);
+    const list = async (): Promise<Writer[]> => {
+      const writers: Writer[] = [];
+      for (const volume of this.#exclusiveVolumes(task)) {
+        for (const container of await volumes.containersUsing(volume)) {
+          const isPrevious = isRetired(container, node.id, isWanted) || isPredecessor(container, own);
+          if (isPrevious && container.isWriter && container.id !== ownId) writers.push({ volume, container });
+        }
+      }
+      return writers;
+    };
+    const writers = await list();
+    const startable = writers
+      .map(({ container }) => container)
+      .filter((one) => one.phase !== 'running' && !one.isStartPrevented && isRetired(one, node.id, isWanted));
+    for (const id of new Set(startable.map((one) => one.id))) await engine.volumes.preventStart(id);
+    // Somebody may have started one of them just before.
+    return startable.length === 0 ? writers : list();
+  }
+
+  async #checkAndStart({ task, signal, start }: GuardedStart): Promise<string | undefined> {
+    const { records, found, refusal } = await this.#check(task());
+    if (refusal) return refusal;
+    signal.throwIfAborted();
+    for (const { name, isWritable } of namedVolumes(task(), this.#options.node())) {
+      if (isWritable && !records.some((record) => record.name === name)) await this.#removeUnusedMarker(name);
+    }
+    const markThenStart = records.reduce(
+      (next, record, at) => () => this.#marking(record, found[at]?.marker, next),
+      start,
+    );
+    await markThenStart();
+    return undefined;
+  }
+
+  /** Runs `start` with the record's marker on the volume. A volume that was never used is so again when `start` fails. */
+  async #marking(
+    record: TaskVolume,
+    before: VolumeMarker | undefined,
+    start: () => Promise<void>,
+  ): Promise<void> {
+    const { volumes, log } = this.#options;
+    const { name, id: ID, generation: Generation } = record;
+    const isNotNewer = (stored?: VolumeMarker) => stored?.ID !== ID || stored.Generation <= Generation;
+    const mark = () => volumes.writeMarker(name, { ID, Generation }, isNotNewer);
+    const warn = (error: unknown) =>
+      log.warn({ volume: name, reason: messageOf(error) }, 'a volume can’t be marked');
+    if (before?.Generation !== 0) {
+      // A full disk must not keep a database from starting: the volume counts as one with data anyway.
+      if (before?.ID !== ID || before.Generation !== Generation) await mark().catch(warn);
+      return start();
+    }
+    await volumes.showingMarker(name, before, async () => {
+      if (!(await mark())) {
+        const message = `volume ${name} is marked as unused, and shoald can't change that: let it write to the engine's directory of volumes`;
+        throw new ShoalError('failed-precondition', message);
+      }
+      try {
+        await start();
+      } catch (error) {
+        // Without an answer, the container may run.
+        if (!isShoalError(error, 'unavailable')) await volumes.writeMarker(name, before).catch(warn);
+        throw error;
+      }
+    });
+  }
+}

@@ -1,0 +1,69 @@
+/** Decides whether a task may start on the volumes that its node has, and for which containers it waits. Pure. */
+import { type TaskVolume, taskVolumesLabel } from '../../proto/volumes/task-volumes.ts';
+import { nodeIdLabel, serviceIdLabel, taskIdLabel, taskNameLabel } from '../engine/container-spec.ts';
+import type { EngineVolume, VolumeContainer } from '../engine/engine-volumes.ts';
+import type { WireTask } from '../message-conversion.ts';
+
+type Labels = VolumeContainer['labels'];
+
+/** Empty for a task of older managers. */
+export function recordedVolumes(task: WireTask): readonly TaskVolume[] {
+  return JSON.parse(task.annotations?.labels?.[taskVolumesLabel] ?? '[]');
+}
+
+/** Why a task must not start on what the node has under the name; undefined when it may. */
+export function refusalOf(
+  record: TaskVolume,
+  found: EngineVolume | undefined,
+  node: string,
+): string | undefined {
+  if (record.refusal) return record.refusal;
+  const { name, id, generation, expected } = record;
+  const marker = found?.marker;
+  const inspect = `See its copies with "shoal volume inspect ${name}"`;
+  const choose = `${inspect}, and choose one with "shoal volume assign ${name} NODE [--empty]"`;
+  if (marker?.ID === id && marker.Generation > generation) {
+    return `volume ${name} on node ${node} is newer than the managers expected when they assigned this task (generation ${marker.Generation}, not ${generation}). ${choose}`;
+  }
+  if (!expected) return undefined;
+  if (!found || marker?.Generation === 0) {
+    return `volume ${name} is missing on node ${node}, which had its data. ${choose}`;
+  }
+  if (expected === 'volume' || (marker?.ID === id && marker.Generation === generation)) return undefined;
+  const problem = marker?.ID === id ? 'is an outdated copy' : 'is not the one that had the data';
+  return `volume ${name} on node ${node} ${problem}. ${choose}`;
+}
+
+/** Whether the container belongs to a task of the node that has ended, is being stopped, or is no longer assigned. */
+export function isRetired(
+  { labels }: VolumeContainer,
+  nodeId: string,
+  isWanted: (taskId: string) => boolean,
+): boolean {
+  return labels[nodeIdLabel] === nodeId && !isWanted(labels[taskIdLabel] ?? '');
+}
+
+/**
+ * Whether a container fills the same slot for an earlier service of the same name, or for another node on this engine,
+ * such as a Docker Swarm's or an earlier membership's. `own` are the labels of the task's container.
+ */
+export function isPredecessor({ labels }: VolumeContainer, own: Labels): boolean {
+  const [other, mine] = [slotOf(labels), slotOf(own)];
+  if (!other || other.service !== mine?.service) return false;
+  if (labels[serviceIdLabel] !== own[serviceIdLabel]) return other.slot === mine.slot;
+  // Nodes that share an engine each have a task of a global service.
+  return labels[nodeIdLabel] !== own[nodeIdLabel] && other.slot === mine.slot && mine.slot !== 'global';
+}
+
+function slotOf(labels: Labels): { service: string; slot: string } | undefined {
+  const [, service, slot] = /^(.+)\.([^.]+)\.[^.]+$/.exec(labels[taskNameLabel] ?? '') ?? [];
+  if (service === undefined || slot === undefined) return undefined;
+  return { service, slot: slot === labels[nodeIdLabel] ? 'global' : slot };
+}
+
+export function waitMessage(container: VolumeContainer, volume: string, nodeId: string): string {
+  const waiting = `waiting for container ${container.name} to stop, because it writes to volume ${volume}`;
+  return container.labels[nodeIdLabel] === nodeId
+    ? waiting
+    : `${waiting}. It belongs to another cluster or node on the same engine: stop it there`;
+}
