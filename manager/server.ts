@@ -3,6 +3,7 @@
  * disk. In: the node's identity, addresses, directory, and how to start. Out: a running manager with the interface
  * for the API. port/services.ts lists the services.
  */
+
 import type { ClusterId } from '../proto/objects/ids.ts';
 import { Admission } from '../proto/rpc/connection-admission.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
@@ -30,6 +31,7 @@ import type { ReleaseEncoder } from './raft/transport/peer.ts';
 import { createPeers, ownRelease, type Peers } from './raft/transport/transport.ts';
 import { registerRaftServices } from './raft/transport/transport-server.ts';
 import { Store } from './store/store.ts';
+import { TransferRelay } from './volumes/operations/transfer-relay.ts';
 
 export type { ManagerStart };
 
@@ -77,7 +79,12 @@ export class ManagerServer {
       dispatch: (nodeId, execId) =>
         dispatchThroughLeader(manager, identity, clock, { execId, nodeId, address }),
     });
-    this.#context = { manager, clusterId, commands, identity, clock, random, log };
+    const transfers = new TransferRelay({
+      store: manager.store,
+      readBarrier: () => manager.readBarrier(),
+      clock,
+    });
+    this.#context = { manager, clusterId, commands, transfers, identity, clock, random, log };
   }
 
   /** Opens the port and starts the member. When either fails it closes everything and throws. */

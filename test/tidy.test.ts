@@ -134,6 +134,7 @@ const pureFiles = [
   /\/maintenance\/(cleanup-rules|firewall-listings|needed-images|network-probe-plan|port-paths)\.ts$/,
   /^manager\/(raft\/core|model|orchestrator|scheduler|allocator|stack)\//,
   /^manager\/api\/access\/(route-rights|authentication|target-check|filtered-store)\.ts$/,
+  /\/volumes\/(operations\/(cleanup-plan|move-targets)|archive-plan|copy-names)\.ts$/,
   /^manager\/leader\/(wake-queue|clock-step-detector|upgrade-step)\.ts$/,
   /^manager\/dispatcher\/(registration|endpoints\/endpoint-state|messages\/.*)\.ts$/,
   /^agent\/network\/(desired-state|reconcile-plan|dns\/(dns-zone|resolver-settings|direct-queries)|bridge\/udp-replies|overlay\/(vxlan-links|wireguard))\.ts$/,
@@ -352,7 +353,7 @@ describe('tidy', () => {
   it('files are written by durable-file.ts, but for those that need not last', () => {
     const others = [
       // They rename a file or a directory that is complete, and flush the directory.
-      /\/(certificate-files|left-swarms)\.ts$/,
+      /\/(certificate-files|left-swarms|data-swap)\.ts$/,
       // They write to a tmpfs, to /proc, an input of openssl, an empty file and the state of the simulated engine.
       /\/(secret-files|stale-containers|process-name|credential-files|access\/user|shoald-program)\.ts$/,
     ];

@@ -1,9 +1,12 @@
 /** The list of the handlers for the leader's requests about volumes. */
+
 import type { VolumeContext, VolumeHandlers } from './handler-types.ts';
 import { hostHandlers } from './host-handlers.ts';
+import { transferHandlers } from './transfer/transfer.ts';
 
 export function volumeHandlers(context: VolumeContext): VolumeHandlers {
   return {
     ...hostHandlers(context),
+    ...transferHandlers(context),
   };
 }

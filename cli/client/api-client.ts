@@ -12,7 +12,7 @@ import {
 } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { join } from 'node:path';
-import type { Duplex } from 'node:stream';
+import { type Duplex, Readable } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
 import { errorCodeHeader, errorOfResponse } from '../../proto/api/http-errors.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
@@ -83,7 +83,7 @@ export class ApiClient {
     return this.#call('GET', path, query);
   }
 
-  /** A body of bytes is sent as it is. */
+  /** A body of bytes is sent as it is, and so is a stream. When the stream fails, the request breaks off. */
   post<T>(path: string, body?: unknown, query: Query = {}, headers: Headers = {}): Promise<T> {
     return this.#call('POST', path, query, body, headers);
   }
@@ -183,7 +183,8 @@ export class ApiClient {
           resolve(this.#send(method, path, body, headers));
         else reject(this.#unreachable(error));
       });
-      request.end(payload?.bytes);
+      if (body instanceof Readable) sendStream(body, request, reject);
+      else request.end(payload?.bytes);
       this.#noticeSilence(request);
     });
   }
@@ -255,9 +256,27 @@ function reasonOf({ code, message }: Error & { code?: string }, host: Host): str
 /** Bytes are sent unchanged, everything else as JSON. */
 function payloadOf(body: unknown) {
   if (body === undefined) return undefined;
+  if (body instanceof Readable)
+    return { bytes: undefined, headers: { 'Content-Type': 'application/octet-stream' } };
   const bytes = body instanceof Uint8Array ? body : Buffer.from(JSON.stringify(body));
   const type = bytes === body ? 'application/octet-stream' : 'application/json';
   return { bytes, headers: { 'Content-Type': type, 'Content-Length': bytes.length } };
+}
+
+/** The daemon may refuse the request before it has read the body. The rest is then not sent. */
+function sendStream(body: Readable, request: ClientRequest, fail: (error: unknown) => void): void {
+  request.flushHeaders();
+  body.on('error', (error) => {
+    fail(error);
+    request.destroy();
+  });
+  request.on('response', (response) => {
+    if (request.writableEnded) return;
+    body.unpipe(request);
+    response.on('end', () => request.destroy());
+  });
+  request.on('close', () => body.destroy());
+  body.pipe(request);
 }
 
 function readCertificate(directory: string, name: string): Buffer {

@@ -182,7 +182,7 @@ Installed-Size: ${sizeKiB}
 Section: admin
 Priority: optional
 Depends: libc6 (>= 2.28), libstdc++6, nftables, iptables, iproute2, conntrack, kmod
-Recommends: docker.io | docker-ce, wireguard-tools
+Recommends: docker.io | docker-ce, wireguard-tools, rsync, restic
 Description: Docker Swarm compatible cluster scheduler with fast failover
  Shoal runs compose files and services on a cluster of Docker hosts. It has
  the commands, flags and API of Docker Swarm mode, replaces the tasks of a

@@ -12,7 +12,7 @@ import type { UsageHistoryResponse } from '../../proto/generated/shoal/v1/UsageH
 import type { AuditRecord } from '../../proto/objects/access.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
-import type { ClusterNode, Service, SwarmSpec, Task } from '../../proto/objects/objects.ts';
+import type { ClusterNode, Service, SwarmSpec, Task, Volume } from '../../proto/objects/objects.ts';
 import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
 import type { VolumeRequestKind, VolumeRequestOf, VolumeResponseOf } from '../../proto/volumes/requests.ts';
 import type { TaskExec } from '../exec/task-exec.ts';
@@ -140,6 +140,15 @@ export interface ManagedCluster {
       request: VolumeRequestOf<Kind>,
       options?: { readonly timeoutMs?: number },
     ): Promise<VolumeResponseOf<Kind>>;
+  };
+  readonly volumeTransfers: {
+    /** All other nodes than the owner of `volumes`, the best first, each with the reason against a move there. */
+    targets(
+      volumes: readonly Volume[],
+      isForced: boolean,
+    ): { node: ClusterNode; refusal: string | undefined }[];
+    /** Calls `connected` with a node's connection for an import or export. The result stops the waiting. */
+    expect(operationId: string, connected: (socket: Duplex) => void): () => void;
   };
   /** Processor and memory that these services or nodes used together in the last hour, from the leader. */
   usage(ids: string[]): Promise<UsageHistoryResponse>;

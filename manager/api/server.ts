@@ -45,6 +45,7 @@ import { overviewRoutes } from './extensions/overview/overview.ts';
 import { usageRoutes } from './extensions/overview/usage.ts';
 import { stackRoutes } from './extensions/stacks.ts';
 import { type TcpService, userRoutes } from './extensions/users.ts';
+import { volumeArchiveRoutes } from './extensions/volumes/archives.ts';
 import { volumeRoutes } from './extensions/volumes/volumes.ts';
 import { whyRoutes } from './extensions/why.ts';
 import { scopeOf, setScope } from './http/request.ts';
@@ -185,6 +186,7 @@ export function createApp(
   app.use(refuseWhileLocked(host));
   app.use(backupRoutes(host));
   app.use(importRoutes(host));
+  app.use(volumeArchiveRoutes(host));
   app.use(refuseAnnouncedSize);
   app.use(express.raw({ type: () => true, limit: maximumBodyBytes }));
   app.use(systemRoutes(host, engine));

@@ -27,6 +27,9 @@ import { rebalancer } from '../scheduler/rebalance.ts';
 import { schedulerReconciler } from '../scheduler/scheduler.ts';
 import type { Store } from '../store/store.ts';
 import { UsageCollector } from '../usage/usage-collector.ts';
+import { VolumeCleanup } from '../volumes/operations/cleanup.ts';
+import { VolumeOperations } from '../volumes/operations/operations.ts';
+import { runners } from '../volumes/operations/runners.ts';
 import { volumeOwnership } from '../volumes/ownership.ts';
 import { VolumeHosts } from '../volumes/volume-hosts.ts';
 import { ClockMonitor, type ClockReader } from './clock-monitor.ts';
@@ -112,6 +115,9 @@ export class Leader {
     this.maintenance = this.#add(new Maintenance(store, clock));
     this.volumeHosts = this.#add(new VolumeHosts({ store, propose, clock, log }));
     const { clockReader, raft } = options;
+    const operations = { ...options, hosts: this.volumeHosts, members: () => raft.status().members };
+    this.#add(new VolumeOperations(operations, runners));
+    this.#add(new VolumeCleanup(operations));
     if (clockReader)
       this.#add(new ClockMonitor({ ...options, clockReader, members: () => raft.status().members }));
     this.#loop = new ReconcileLoop({

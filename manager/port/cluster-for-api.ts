@@ -16,6 +16,7 @@ import { type OpenLogs, readLogs } from '../logs/reader.ts';
 import type { Manager } from '../manager.ts';
 import { preview } from '../preview.ts';
 import { changesOfMoves, movesOf } from '../scheduler/rebalance.ts';
+import { moveTargets } from '../volumes/operations/move-targets.ts';
 import { removeManager } from './membership.ts';
 import { callManager, type ManagerCall, type PortContext } from './port-context.ts';
 
@@ -43,6 +44,10 @@ export function clusterForApi(context: PortContext): ManagedCluster {
     ...leaderQueries(context),
     maintenance: maintenanceOfLeader(context),
     volumeHosts: volumeHostsOfLeader(context),
+    volumeTransfers: {
+      targets: (volumes, isForced) => moveTargets(manager.store, volumes, isForced),
+      expect: (operationId, connected) => context.transfers.expect(operationId, connected),
+    },
     logs: (request, signal) => readLogs(logsOfLeader(context), request, signal, clock),
   };
 }

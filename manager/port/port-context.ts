@@ -1,10 +1,12 @@
 /** What the services of the cluster's port and the API get from a running manager. */
+
 import type { ClusterId } from '../../proto/objects/ids.ts';
 import type { NodeIdentity, RpcChannel } from '../../proto/rpc/grpc.ts';
 import { withManagerChannel } from '../../proto/rpc/manager-channel.ts';
 import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
 import type { ExecSessions } from '../exec/exec-sessions.ts';
 import type { Manager } from '../manager.ts';
+import type { TransferRelay } from '../volumes/operations/transfer-relay.ts';
 
 export const callTimeoutMs = 10_000;
 
@@ -12,6 +14,7 @@ export interface PortContext {
   readonly manager: Manager;
   readonly clusterId: ClusterId;
   readonly commands: ExecSessions;
+  readonly transfers: TransferRelay;
   /** The present certificate and trusted roots. */
   readonly identity: () => NodeIdentity;
   readonly clock: Clock;

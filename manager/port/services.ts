@@ -57,6 +57,9 @@ export function registerServices(server: RpcServer, context: PortContext): void 
     requireCaller,
   );
   registerVolumeHosts(server, () => leader().volumeHosts, requireCaller);
+  server.acceptTransfers((socket, call) => {
+    void context.transfers.accept(socket, () => requireCaller(call, 'worker', 'manager').nodeId);
+  });
   registerManagerAddress(server, manager, context, requireCaller);
   registerExec(server, manager, context.commands, requireCaller);
   registerMembership(server, manager, requireCaller);

@@ -20,6 +20,11 @@ export interface Volume extends Meta<VolumeId> {
   Operation?: VolumeOperation;
   /** How the last operation ended. */
   Outcome?: VolumeOutcome;
+  /**
+   * Former owners whose data has yet to become an old copy. It counts only for the generation that it names: after
+   * `shoal volume assign`, such a node may have the only complete data.
+   */
+  FormerOwners?: { Generation: number; NodeIDs: NodeId[] };
   /** Absent until a backup was attempted or a schedule applies. */
   Backup?: BackupState;
 }
@@ -48,6 +53,19 @@ export interface VolumeOperation {
   Description: string;
   /** While it is set, the volume's tasks are stopped and their replacements wait. */
   StopsUsers?: true;
+  /** A user has asked to end it. */
+  IsCancelled?: true;
+  /** It has changed the record, and can no longer be cancelled. */
+  IsCommitted?: true;
+  Progress?: OperationProgress;
+}
+
+export interface OperationProgress {
+  /** What happens at present, such as "copying db". */
+  Text: string;
+  Bytes?: number;
+  /** An estimate; `Bytes` may exceed it. */
+  TotalBytes?: number;
 }
 
 export interface VolumeOutcome extends Pick<VolumeOperation, 'ID' | 'Kind'> {

@@ -14,7 +14,7 @@ import type { Admission } from './connection-admission.ts';
 import { loadPackage, type MethodsOf, maxMessageBytes, type ServiceName, windowBytes } from './grpc.ts';
 import { acceptedKeepalive, pingSilentClients } from './keepalive.ts';
 import { type Link, SocketLink } from './link.ts';
-import { chosenProtocol, linkVersionOf, linkVersions } from './link-version.ts';
+import { chosenProtocol, linkVersionOf, linkVersions, transferProtocol } from './link-version.ts';
 import { contextOf, type NodeIdentity } from './tls-context.ts';
 
 /**
@@ -48,6 +48,8 @@ export interface RpcServer {
   addService<Name extends ServiceName>(name: Name, handlers: HandlersOf<Name>): void;
   /** Sets the handler of links that are opened to this port; without one they are closed. */
   acceptLinks(accept: (link: Link, call: AuthenticatedCall) => void, clock: Clock): void;
+  /** Sets the handler of connections for the data of volumes; without one they are closed. */
+  acceptTransfers(accept: (socket: TLSSocket, call: AuthenticatedCall) => void): void;
   /** Listens on `host:port` (port 0: any); returns the port. */
   listen(address: string): Promise<number>;
   /** Uses this certificate, and verifies clients by these roots, for new connections from now on. */
@@ -99,11 +101,18 @@ export function createRpcServer(options: RpcServerOptions): RpcServer {
   });
   const links = new Set<TLSSocket>();
   let acceptLink: (socket: TLSSocket) => void = (socket) => socket.destroy();
+  let acceptTransfer = acceptLink;
+  const acceptOther = (socket: TLSSocket): void => {
+    links.add(socket);
+    socket.on('close', () => links.delete(socket));
+    (socket.alpnProtocol === transferProtocol ? acceptTransfer : acceptLink)(socket);
+  };
   return {
+    acceptTransfers(accept) {
+      acceptTransfer = (socket) => accept(socket, callOf(socket));
+    },
     acceptLinks(accept, clock) {
       acceptLink = (socket) => {
-        links.add(socket);
-        socket.on('close', () => links.delete(socket));
         const timing = { clock, ...acceptedKeepalive };
         accept(new SocketLink(socket, 'accepting', timing), callOf(socket));
       };
@@ -123,7 +132,7 @@ export function createRpcServer(options: RpcServerOptions): RpcServer {
           }
           const { admission, clock } = options;
           for (const http2Server of http2ServersOf(server)) {
-            routeProtocols(http2Server, (socket) => acceptLink(socket));
+            routeProtocols(http2Server, acceptOther);
             widenWindow(http2Server);
             admission?.guard(http2Server);
             if (clock) http2Server.on('session', pingSilentClients(clock, options.timeoutFactor));
@@ -147,16 +156,16 @@ export function createRpcServer(options: RpcServerOptions): RpcServer {
 }
 
 /**
- * Serves links and gRPC on one port. Connections without an application protocol count as HTTP/2: a stock
+ * Serves links, transfers and gRPC on one port. Connections without an application protocol count as HTTP/2: a stock
  * Docker Engine offers none in its TLS handshakes after it has renewed its certificate (seen with 20.10.24).
  * Go's HTTP/2 server, which such engines expect, accepts that; Node's would close the connection.
  */
-function routeProtocols(http2Server: Http2SecureServer, acceptLink: (socket: TLSSocket) => void): void {
+function routeProtocols(http2Server: Http2SecureServer, acceptOther: (socket: TLSSocket) => void): void {
   const http2Listeners = http2Server.listeners('secureConnection');
   http2Server.removeAllListeners('secureConnection');
   http2Server.on('secureConnection', (socket: TLSSocket) => {
-    if (linkVersionOf(socket.alpnProtocol) !== undefined) {
-      acceptLink(socket);
+    if (linkVersionOf(socket.alpnProtocol) !== undefined || socket.alpnProtocol === transferProtocol) {
+      acceptOther(socket);
       return;
     }
     if (socket.alpnProtocol === false) socket.alpnProtocol = 'h2';

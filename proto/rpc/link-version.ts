@@ -15,6 +15,9 @@ export const linkVersions: readonly number[] = [1, 2];
  */
 export const versionsOnly = 0;
 
+/** The application protocol of connections that carry the data of a volume (proto/volumes/transfer-connection.ts). */
+export const transferProtocol = 'shoal-transfer/1';
+
 /** The application protocols that the opening side offers. */
 export function protocolsOf(versions: readonly number[]): string[] {
   return [...versions, versionsOnly].map((version) => `shoal-link/${version}`);
@@ -32,5 +35,5 @@ export function linkVersionOf(protocol: string | false | null): number | undefin
  */
 export function chosenProtocol(offered: readonly string[], versions: readonly number[]): string | undefined {
   const highestFirst = protocolsOf([...versions].sort((a, b) => b - a));
-  return [...highestFirst, 'h2'].find((supported) => offered.includes(supported));
+  return [...highestFirst, transferProtocol, 'h2'].find((supported) => offered.includes(supported));
 }

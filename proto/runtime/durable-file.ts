@@ -25,7 +25,12 @@ export interface ReplaceOptions {
  */
 export async function replaceFile(
   path: string,
-  content: string | Uint8Array | readonly Uint8Array[] | ((file: FileHandle) => void),
+  content:
+    | string
+    | Uint8Array
+    | readonly Uint8Array[]
+    | AsyncIterable<Uint8Array>
+    | ((file: FileHandle) => void),
   { mode = 0o600, flush = true, onReplaced }: ReplaceOptions = {},
 ): Promise<void> {
   const temporary = `${path}.shoal${temporarySuffix}`;
@@ -35,6 +40,8 @@ export async function replaceFile(
   try {
     try {
       if (typeof content === 'function') content(file);
+      else if (typeof content === 'object' && Symbol.asyncIterator in content)
+        for await (const piece of content) await file.writeFile(piece);
       else for (const piece of [content].flat()) await file.writeFile(piece);
       if (flush) await file.sync();
     } finally {

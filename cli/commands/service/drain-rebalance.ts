@@ -7,6 +7,7 @@ import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import type { Context } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
+import { moveVolumesAway } from '../volume/volume-move.ts';
 import { warnOfWaitingServices } from '../volume/volume-notes.ts';
 
 const pollIntervalMs = 250;
@@ -18,6 +19,7 @@ const drainLabel = 'shoal.drain';
 interface DrainFlags {
   readonly wait?: boolean;
   readonly now?: boolean;
+  readonly moveVolumes?: boolean;
 }
 
 /** Adds `node drain`. */
@@ -28,10 +30,16 @@ export function addDrain(node: Command, context: Context): void {
     .argument('<node>')
     .option('-w, --wait', 'wait until all tasks have moved, and show why any remain')
     .option('--now', 'stop all tasks at once, without waiting for their replacements')
+    .option(
+      '--move-volumes',
+      'first move the node’s volumes to other nodes, so that their tasks need not wait',
+    )
     .action(async (name: string, flags: DrainFlags) => {
       const client = context.client();
+      const getNode = () => client.get<ClusterNode>(`/nodes/${encodeURIComponent(name)}`);
+      if (flags.moveVolumes) await moveVolumesAway(context, (await getNode()).ID);
       const id = await retryOnConflict(async () => {
-        const found = await client.get<ClusterNode>(`/nodes/${encodeURIComponent(name)}`);
+        const found = await getNode();
         const { [drainLabel]: _, ...labels } = found.Spec.Labels;
         const Labels = flags.now ? { ...labels, [drainLabel]: 'at-once' } : labels;
         const spec: NodeSpec = { ...found.Spec, Labels, Availability: 'drain' };

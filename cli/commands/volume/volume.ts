@@ -2,8 +2,10 @@
 
 import type { Command } from 'commander';
 import type { Context } from '../../client/command-context.ts';
+import { addExport, addImport } from './volume-archive.ts';
 import { addAssign, addVolumeHints } from './volume-changes.ts';
 import { addInspect, addList } from './volume-list.ts';
+import { addMove } from './volume-move.ts';
 
 /** Adds the noun with its verbs. An argument called `volume` or `node` is completed by shells. */
 export function addVolumeCommands(program: Command, context: Context): void {
@@ -11,5 +13,8 @@ export function addVolumeCommands(program: Command, context: Context): void {
   addList(volume, context);
   addInspect(volume, context);
   addAssign(volume, context);
+  addMove(volume, context);
+  addImport(volume, context);
+  addExport(volume, context);
   addVolumeHints(volume);
 }

@@ -35,6 +35,10 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'GET /swarm/volumes/:name': 'view',
   'GET /swarm/volume-warnings': 'view',
   'POST /swarm/volumes/:name/assign': 'deploy',
+  'POST /swarm/volumes/:name/move': 'deploy',
+  'POST /swarm/volumes/:name/cancel': 'deploy',
+  'POST /swarm/volumes/:name/import': 'deploy',
+  'POST /swarm/volumes/:name/export': 'deploy',
 
   'GET /nodes': 'view',
   'GET /nodes/:id': 'view',

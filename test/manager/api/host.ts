@@ -2,6 +2,7 @@
  * A host for the API in memory: a store to which proposals are applied in their encoded form, and a client that uses
  * HTTP over a unix socket.
  */
+
 import fs from 'node:fs';
 import http from 'node:http';
 import os from 'node:os';
@@ -29,6 +30,7 @@ import { preview } from '../../../manager/preview.ts';
 import { changesOfMoves, movesOf } from '../../../manager/scheduler/rebalance.ts';
 import { Store } from '../../../manager/store/store.ts';
 import { UsageHistory } from '../../../manager/usage/usage-history.ts';
+import { moveTargets } from '../../../manager/volumes/operations/move-targets.ts';
 import { VolumeHosts } from '../../../manager/volumes/volume-hosts.ts';
 import type { EndpointsAnswer } from '../../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../../proto/generated/shoal/v1/EndpointsQuestion.ts';
@@ -254,6 +256,11 @@ export class TestHost implements ApiHost {
         clock: this.clock,
         log: silentLog,
       }),
+      volumeTransfers: {
+        targets: (volumes, isForced) => moveTargets(this.store, volumes, isForced),
+        // No node connects to this host.
+        expect: () => () => {},
+      },
       usage: async (ids) => ({ ...this.usage.read(ids, this.clock.monotonicMs()), period_ms: 60_000 }),
       dataPlanes: {
         programmed: () => (this.refusal ? Promise.reject(this.refusal) : Promise.resolve(this.programmed)),

@@ -45,7 +45,8 @@ export function assignmentChanges(view: View, assignment: Assignment): Change[] 
   return [{ op: 'update', kind: 'volume', object: nextGeneration(withoutOperation(volume, now), node) }];
 }
 
-function checkNewName(view: View, name: string): void {
+/** Throws unless a record may be created for the name. */
+export function checkNewName(view: View, name: string): void {
   if (isSlotPin(name) ? followersOf(view, name).length > 0 : validName.test(name)) return;
   if (isSlotPin(name)) throw new ShoalError('not-found', `volume ${name} not found`);
   throw new ShoalError(

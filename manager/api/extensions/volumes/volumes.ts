@@ -23,10 +23,11 @@ import { commit, idMaker, jsonBody, managedCluster, pathOf, scopeOf } from '../.
 import { streamList } from '../../http/response-stream.ts';
 import { mountWarnings } from '../../validation/mount-warnings.ts';
 import { type Assignment, assignmentChanges, assignmentResponse } from './assignment.ts';
+import { moveRoutes } from './moves.ts';
 import { volumeNameOf } from './volume-lookup.ts';
 import { inspectedVolume, listedVolumes } from './volume-responses.ts';
 
-const routers: readonly ((host: ApiHost) => Router)[] = [readingRoutes, assignRoutes];
+const routers: readonly ((host: ApiHost) => Router)[] = [readingRoutes, assignRoutes, moveRoutes];
 
 export function volumeRoutes(host: ApiHost): Router {
   return Router().use(routers.map((routes) => routes(host)));

@@ -1,0 +1,142 @@
+/**
+ * Copies a directory with rsync over a connection. The sender is an rsync daemon on its standard input, which is
+ * read-only and confined to the directory, so that neither the receiver's arguments nor a link that a running task
+ * creates can lead out of it. The receiver chooses its own arguments and path.
+ */
+import { mkdtemp, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Duplex } from 'node:stream';
+import { replaceFile } from '../../../proto/runtime/durable-file.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { type Exit, failureOf, isDiskFull, runProgram, startProgram } from './programs.ts';
+
+/** rsync starts this in place of ssh. It connects rsync's pipes to file descriptor 3, and ends when that is closed. */
+const remoteShell = `sh -c 'exec 4<&0; cat <&4 >&3 & exec cat <&3'`;
+/** Errors in the protocol's start, the socket and the data stream, and ends by a signal. */
+const interruptedCodes = new Set([5, 10, 12, 20, -1]);
+const partialCode = 23;
+const vanishedCode = 24;
+
+export async function requireRsync(signal: AbortSignal): Promise<void> {
+  let text = '';
+  await runProgram('rsync', ['--version'], signal, (more) => {
+    text += more;
+  });
+  const [version = '', major, minor] = /(\d+)\.(\d+)\.\d+/.exec(text) ?? [];
+  if (Number(major) * 100 + Number(minor) >= 302) return;
+  throw new ShoalError(
+    'failed-precondition',
+    `rsync ${version} is too old: install version 3.2 or later there`,
+  );
+}
+
+/** Serves one pass. The receiver learns of files that could not be read. `runDir` is for a temporary file. */
+export async function sendDirectory(
+  directory: string,
+  connection: Duplex,
+  runDir: string,
+  signal: AbortSignal,
+) {
+  const folder = await mkdtemp(join(runDir, 'rsync-'));
+  try {
+    const config = join(folder, 'rsyncd.conf');
+    await replaceFile(config, daemonConfig(directory), { flush: false });
+    const args = ['--server', '--daemon', `--config=${config}`, '--log-file=/dev/null', '.'];
+    const { input, output, exited } = startProgram('rsync', args, signal);
+    connection.pipe(input);
+    output.pipe(connection);
+    whenClosed(connection, () => {
+      input.destroy();
+      output.destroy();
+    });
+    await exited;
+  } finally {
+    connection.unpipe().end().resume();
+    await rm(folder, { recursive: true, force: true });
+  }
+}
+
+function daemonConfig(directory: string): string {
+  // Only root can confine it. Other users can read nothing that their containers can't.
+  const asRoot = process.getuid?.() === 0 ? ['use chroot = yes', 'uid = 0', 'gid = 0'] : ['use chroot = no'];
+  const refused = 'copy-links copy-unsafe-links copy-dirlinks copy-devices remove-source-files files-from';
+  return [
+    'reverse lookup = no',
+    '[volume]',
+    `path = ${directory}`,
+    'read only = yes',
+    'numeric ids = yes',
+    'munge symlinks = no',
+    `refuse options = ${refused}`,
+    ...asRoot,
+    '',
+  ].join('\n');
+}
+
+export interface ReceiveOptions {
+  /** Compares the content of all files, because writes through mmap may change no time, and tolerates no error. */
+  readonly isFinal: boolean;
+  /** Writes only the changed parts of files. Wrong for files whose hard links the source no longer has. */
+  readonly isInPlace: boolean;
+  readonly signal: AbortSignal;
+}
+
+/** Makes `directory`, with its own owner and mode, equal to the sender's. 'unavailable' when the connection breaks. */
+export async function receiveDirectory(directory: string, connection: Duplex, options: ReceiveOptions) {
+  const { isFinal, isInPlace, signal } = options;
+  const args = [
+    ...['--archive', '--hard-links', '--acls', '--xattrs', '--sparse', '--numeric-ids', '--delete'],
+    // Compares times in nanoseconds.
+    '--modify-window=-1',
+    ...(isFinal ? ['--checksum'] : []),
+    ...(isInPlace ? ['--inplace'] : []),
+    ...['--blocking-io', `--rsh=${remoteShell}`, 'source::volume/', `${directory}/`],
+  ];
+  const { input, output, extra, exited } = startProgram('rsync', args, signal);
+  input.end();
+  output.resume();
+  connection.pipe(extra).pipe(connection);
+  whenClosed(connection, () => extra.unpipe().end().resume());
+  const exit = await exited.finally(() => connection.unpipe().end().resume());
+  if (exit.code === 0 || (!isFinal && isOfRunningWriter(exit))) return;
+  if (isDiskFull(exit) || !interruptedCodes.has(exit.code) || /@ERROR/.test(exit.errors))
+    throw failureOf('rsync', exit);
+  throw new ShoalError('unavailable', `the copy was interrupted (${failureOf('rsync', exit).message})`);
+}
+
+/** Files that vanish or shrink while they are read are left to the final pass. The receiver's own errors would stay. */
+function isOfRunningWriter(exit: Exit): boolean {
+  if (exit.code !== vanishedCode && exit.code !== partialCode) return false;
+  return !isDiskFull(exit) && !/Operation not (supported|permitted)/.test(exit.errors);
+}
+
+function whenClosed(connection: Duplex, action: () => void): void {
+  if (connection.destroyed) action();
+  else connection.once('close', action);
+}
+
+const linkedFiles = ['!', '-type', 'd', '-links', '+1'];
+
+/** The number of names that the files in a directory have there beyond their first. */
+export async function countHardLinks(directory: string, signal: AbortSignal): Promise<number> {
+  // The inodes are sorted outside of this process, because there may be millions.
+  const script = `find "$@" -printf '%i\\n' | sort | uniq -c | awk '{ n += $1 - 1 } END { print n + 0 }'`;
+  let text = '';
+  const { input, output, exited } = startProgram(
+    'sh',
+    ['-c', script, 'sh', directory, ...linkedFiles],
+    signal,
+  );
+  input.end();
+  output.on('data', (more: Buffer) => {
+    text += more;
+  });
+  const exit = await exited;
+  if (exit.code !== 0 || exit.errors !== '') throw failureOf('find', exit);
+  return Number(text);
+}
+
+/** Leaves one name of each file. */
+export function dropHardLinks(directory: string, signal: AbortSignal): Promise<void> {
+  return runProgram('find', [directory, ...linkedFiles, '-delete'], signal);
+}

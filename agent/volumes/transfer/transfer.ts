@@ -1,0 +1,248 @@
+/**
+ * Copies and replaces the data of volumes. In: the leader's requests (proto/volumes/transfer-requests.ts). Out: runs of
+ * rsync and tar on connections to a manager, staging volumes and old copies. A request names volumes, never a path or
+ * an argument of a program.
+ */
+import { statfs } from 'node:fs/promises';
+import type { Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Timer } from '../../../proto/runtime/runtime.ts';
+import { oldCopyLabel, stagingLabel } from '../../../proto/volumes/copy-names.ts';
+import { openTransfer } from '../../../proto/volumes/transfer-connection.ts';
+import type {
+  SourceVolume,
+  TransferChannel,
+  TransferRequests,
+} from '../../../proto/volumes/transfer-requests.ts';
+import { taskIdLabel } from '../../engine/container-spec.ts';
+import type { EngineVolume } from '../../engine/engine-volumes.ts';
+import type { VolumeContext, VolumeHandlers } from '../handler-types.ts';
+import { activate, directoryOf, hasMarker, isEmpty, retire } from './data-swap.ts';
+import { flushFileSystem } from './programs.ts';
+import { countHardLinks, dropHardLinks, receiveDirectory, requireRsync, sendDirectory } from './rsync.ts';
+import { receiveArchive, requireRemappedOwners, requireTar, sendArchive } from './tar.ts';
+
+const progressIntervalMs = 500;
+const flushIntervalMs = 1_000;
+/** The engine and the daemon need space too, and sizes differ between file systems. */
+const spareShare = 0.02;
+const spareBytes = 16 * 2 ** 20;
+
+type Kind = keyof TransferRequests;
+type Request<K extends Kind> = TransferRequests[K]['request'];
+
+interface Call {
+  readonly signal: AbortSignal;
+  progress?(progress: { bytes: number }): void;
+}
+
+export function transferHandlers(context: VolumeContext): VolumeHandlers<Kind> {
+  const { volumes, engine } = context;
+  const transfers = new Transfers(context);
+  const turns = new Map<string, Promise<unknown>>();
+  /** A repeated request waits until the programs of the cancelled one have exited. */
+  const inTurn = async <T>(name: string, work: () => Promise<T>): Promise<T> => {
+    const turn = Promise.allSettled([turns.get(name)]).then(work);
+    turns.set(name, turn);
+    return turn.finally(() => turns.get(name) === turn && turns.delete(name));
+  };
+  const done = (work: Promise<unknown>) => work.then(() => ({}));
+  return {
+    'describe-source': (source, { signal }) => transfers.describe(source, signal),
+    async 'list-containers'({ name }) {
+      const running = (await volumes.containersUsing(name)).filter(({ phase }) => phase === 'running');
+      return {
+        containers: running.map(({ name, labels, isWriter }) => ({
+          name,
+          taskId: labels[taskIdLabel],
+          isWriter,
+        })),
+      };
+    },
+    'pull-image': ({ image, registryAuth }, { signal }) => done(engine.pull(image, registryAuth, signal)),
+    'create-staging': (request, { signal }) =>
+      done(inTurn(request.staging, () => transfers.createStaging(request, signal))),
+    'send-copy': (request, call) => done(transfers.sendCopy(request, { signal: call.signal })),
+    'receive-copy': (request, call) => inTurn(request.staging, () => transfers.receiveCopy(request, call)),
+    'count-hard-links': async (source, { signal }) => ({
+      hardLinks: await countHardLinks(directoryOf(await transfers.source(source)), signal),
+    }),
+    'send-archive': (request, call) => done(transfers.sendArchive(request, call)),
+    'receive-archive': (request, call) =>
+      done(inTurn(request.staging, () => transfers.receiveArchive(request, call))),
+    'flush-staging': ({ staging }, { signal }) =>
+      done(inTurn(staging, async () => flushFileSystem(await transfers.stagingDirectory(staging), signal))),
+    activate: ({ name, staging, marker }) =>
+      done(inTurn(staging, () => inTurn(name, () => activate(context, name, staging, marker)))),
+    retire: ({ name, marker }) => done(inTurn(name, () => retire(context, name, marker))),
+    'remove-copy': ({ name }) =>
+      done(
+        inTurn(name, async () => {
+          const { labels = {} } = (await volumes.inspect(name)) ?? {};
+          if (stagingLabel in labels || oldCopyLabel in labels) await volumes.remove(name);
+        }),
+      ),
+  };
+}
+
+class Transfers {
+  readonly #context: VolumeContext;
+  /** The staging volumes in which the last pass of rsync has left no hard link. */
+  readonly #withoutLinks = new Set<string>();
+
+  constructor(context: VolumeContext) {
+    this.#context = context;
+  }
+
+  async source({ name, marker }: SourceVolume): Promise<EngineVolume> {
+    const volume = await this.#context.volumes.inspect(name);
+    if (!volume) throw new ShoalError('not-found', `volume ${name} is missing`);
+    directoryOf(volume);
+    if (!marker || hasMarker(volume, marker)) return volume;
+    throw new ShoalError(
+      'failed-precondition',
+      `volume ${name} is not the one that had the data: it was replaced`,
+    );
+  }
+
+  async stagingDirectory(staging: string): Promise<string> {
+    const volume = await this.#context.volumes.inspect(staging);
+    if (volume && stagingLabel in volume.labels) return directoryOf(volume);
+    throw new ShoalError('not-found', `the staging volume ${staging} was removed`);
+  }
+
+  async describe(source: SourceVolume, signal: AbortSignal) {
+    const { labels } = await this.source(source);
+    await requireRsync(signal);
+    const { bytes = 0, diskBytes = 0 } = (await this.#context.volumes.measure(source.name, signal)) ?? {};
+    return { labels, bytes, diskBytes, remap: await this.#remap() };
+  }
+
+  async createStaging(request: Request<'create-staging'>, signal: AbortSignal): Promise<void> {
+    const { name, staging, labels, program, freeBytes = 0, remap } = request;
+    if (program) await (program === 'rsync' ? requireRsync : requireTar)(signal);
+    if (remap !== undefined && remap !== (await this.#remap())) {
+      throw new ShoalError(
+        'failed-precondition',
+        `the engines differ in userns-remap: root in a container is ${await this.#remap()} here and ${remap} on the volume's node, so the files would have the wrong owners. Give both engines the same setting`,
+      );
+    }
+    const created = await this.#context.volumes.create(staging, { ...labels, [stagingLabel]: name });
+    const { bavail, bsize } = await statfs(directoryOf({ ...created, name }));
+    const needed = freeBytes * (1 + spareShare) + spareBytes;
+    if (bavail * bsize >= needed) return;
+    const mebibytes = (bytes: number) => `${Math.round(bytes / 2 ** 20)} MiB`;
+    throw new ShoalError(
+      'disk-full',
+      `the disk with the volumes has ${mebibytes(bavail * bsize)} free, and ${mebibytes(needed)} are needed`,
+    );
+  }
+
+  async sendCopy({ channel, isFinal, ...source }: Request<'send-copy'>, call: Call): Promise<void> {
+    const directory = directoryOf(await this.source(source));
+    if (isFinal) await this.#requireNoWriter(source.name);
+    // After a flush, the next write through mmap changes the file's time, so a later pass finds it.
+    else await flushFileSystem(directory, call.signal);
+    await this.#connected(channel, call, (connection, signal) =>
+      sendDirectory(directory, connection, this.#context.runDir, signal),
+    );
+    if (!isFinal) return;
+    await this.#requireNoWriter(source.name);
+    await this.source(source);
+  }
+
+  async receiveCopy(request: Request<'receive-copy'>, call: Call): Promise<{ hardLinks?: number }> {
+    const { staging, channel, isFinal, dropsHardLinks = false } = request;
+    const directory = await this.stagingDirectory(staging);
+    if (dropsHardLinks) await dropHardLinks(directory, call.signal);
+    const hadNoLinks = this.#withoutLinks.delete(staging) || dropsHardLinks || (await isEmpty(directory));
+    await this.#connected(channel, call, (connection, signal) =>
+      this.#whileFlushing(directory, signal, () =>
+        receiveDirectory(directory, connection, { isFinal, isInPlace: hadNoLinks, signal }),
+      ),
+    );
+    if (isFinal && hadNoLinks) return {};
+    const hardLinks = await countHardLinks(directory, call.signal);
+    if (hardLinks > 0) return { hardLinks };
+    if (!isFinal) this.#withoutLinks.add(staging);
+    return {};
+  }
+
+  async sendArchive({ channel, isLive, ...source }: Request<'send-archive'>, call: Call): Promise<void> {
+    const directory = directoryOf(await this.source(source));
+    await requireTar(call.signal);
+    if (!isLive) await this.#requireNoWriter(source.name);
+    await this.#connected(channel, call, (connection, signal) =>
+      sendArchive(directory, connection, isLive, signal),
+    );
+    if (!isLive) await this.#requireNoWriter(source.name);
+  }
+
+  async receiveArchive({ staging, channel }: Request<'receive-archive'>, call: Call): Promise<void> {
+    const directory = await this.stagingDirectory(staging);
+    await this.#connected(channel, call, (connection, signal) =>
+      this.#whileFlushing(directory, signal, () => receiveArchive(directory, connection, signal)),
+    );
+    const { remappedRoot } = await this.#context.engine.describe();
+    if (remappedRoot) await requireRemappedOwners(directory, remappedRoot, call.signal);
+  }
+
+  async #remap(): Promise<string> {
+    const { uid = 0, gid = 0 } = (await this.#context.engine.describe()).remappedRoot ?? {};
+    return `${uid}:${gid}`;
+  }
+
+  async #requireNoWriter(name: string): Promise<void> {
+    const containers = await this.#context.volumes.containersUsing(name);
+    const writer = containers.find(({ phase, isWriter }) => phase === 'running' && isWriter);
+    if (writer)
+      throw new ShoalError('in-use', `container ${writer.name} writes to volume ${name}: stop it first`);
+  }
+
+  /** Runs `work` with the channel's connection, and reports how many bytes it has carried. */
+  async #connected(
+    channel: TransferChannel,
+    { signal, progress }: Call,
+    work: (connection: Duplex, signal: AbortSignal) => Promise<void>,
+  ): Promise<void> {
+    const { clock, identity } = this.#context;
+    const connection = await openTransfer(channel, { identity: identity(), clock, signal });
+    let timer: Timer | undefined;
+    const report = (): void => {
+      const { bytesRead, bytesWritten } = connection as Socket;
+      progress?.({ bytes: Math.max(bytesRead, bytesWritten) });
+      timer = clock.after(progressIntervalMs, report);
+    };
+    if (progress) report();
+    try {
+      await work(connection, signal);
+    } catch (error) {
+      connection.destroy();
+      throw error;
+    } finally {
+      timer?.cancel();
+    }
+  }
+
+  /**
+   * Writes to the disk while data still arrives. The last flush is then short, and a manager's log on the same disk
+   * never waits behind gigabytes.
+   */
+  async #whileFlushing(directory: string, signal: AbortSignal, work: () => Promise<void>): Promise<void> {
+    const { clock } = this.#context;
+    let isDone = false;
+    const flush = async (): Promise<void> => {
+      // The last flush reports errors.
+      await flushFileSystem(directory, signal).catch(() => {});
+      if (!isDone) timer = clock.after(flushIntervalMs, flush);
+    };
+    let timer = clock.after(flushIntervalMs, flush);
+    try {
+      await work();
+    } finally {
+      isDone = true;
+      timer.cancel();
+    }
+  }
+}

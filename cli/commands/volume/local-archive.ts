@@ -1,0 +1,143 @@
+/** Reads a local directory or tar file as a stream of tar, and writes such a stream to one. Directories need `tar`. */
+import { spawn, spawnSync } from 'node:child_process';
+import { createReadStream } from 'node:fs';
+import { mkdir, readdir, stat } from 'node:fs/promises';
+import { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import { pipeline } from 'node:stream/promises';
+import { createGunzip, createGzip } from 'node:zlib';
+import { replaceFile } from '../../../proto/runtime/durable-file.ts';
+import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+
+type Bytes = AsyncIterable<Buffer>;
+
+const gzipMagic = Buffer.from([0x1f, 0x8b]);
+
+/** Throws when `path` can't be read. The stream fails instead of ending when a part of the data is missing. */
+export async function readArchive(path: string): Promise<Bytes> {
+  if (path === '-') {
+    if (process.stdin.isTTY)
+      throw new ShoalError('invalid-argument', '"-" reads a tar archive from a pipe, not from a terminal');
+    return explained('standard input', decompressed(process.stdin));
+  }
+  const found = await stat(path).catch((error: NodeJS.ErrnoException) => {
+    const reason = error.code === 'ENOENT' ? 'no such file or directory' : error.message;
+    throw new ShoalError('invalid-argument', `can't read ${path}: ${reason}`);
+  });
+  if (found.isDirectory()) return packed(path, tarOptions());
+  return explained(path, decompressed(createReadStream(path)));
+}
+
+async function* explained(path: string, bytes: Bytes): Bytes {
+  try {
+    yield* bytes;
+  } catch (cause) {
+    throw new ShoalError('invalid-argument', `can't read ${path}: ${messageOf(cause)}`, { cause });
+  }
+}
+
+async function* decompressed(input: Readable): Bytes {
+  let head = Buffer.alloc(0);
+  for await (const bytes of input.iterator({ destroyOnReturn: false })) {
+    head = Buffer.concat([head, bytes]);
+    if (head.length >= gzipMagic.length) break;
+  }
+  async function* whole(): Bytes {
+    yield head;
+    if (!input.readableEnded) yield* input;
+  }
+  yield* head.subarray(0, gzipMagic.length).equals(gzipMagic)
+    ? Readable.from(whole()).compose(createGunzip())
+    : whole();
+}
+
+async function* packed(directory: string, { isGnu, metadata }: TarOptions): Bytes {
+  const format = isGnu ? ['--format=pax', '--sparse'] : [];
+  const { child, exited } = startTar(
+    ['-c', '-f', '-', ...format, ...metadata, '-C', directory, '.'],
+    directory,
+  );
+  child.stdin.end();
+  try {
+    yield* child.stdout;
+    await exited;
+  } finally {
+    child.kill();
+  }
+}
+
+interface TarOptions {
+  readonly isGnu: boolean;
+  readonly metadata: readonly string[];
+}
+
+function tarOptions(): TarOptions {
+  const { error, stdout } = spawnSync('tar', ['--version'], { encoding: 'utf8' });
+  if (error)
+    throw new ShoalError(
+      'failed-precondition',
+      'a directory needs the program tar: install it, or use a .tar file',
+    );
+  const isGnu = stdout.includes('GNU tar');
+  const extended = ['--acls', '--xattrs', '--xattrs-include=*', '--xattrs-exclude=security.selinux'];
+  return { isGnu, metadata: ['--numeric-owner', ...(isGnu ? extended : [])] };
+}
+
+function startTar(args: readonly string[], directory: string) {
+  // COPYFILE_DISABLE: the tar of macOS would add a file "._NAME" for each file with attributes.
+  const child = spawn('tar', args, { env: { ...process.env, TAR_OPTIONS: '', COPYFILE_DISABLE: '1' } });
+  const errors = text(child.stderr);
+  const exited = new Promise((resolve) => child.on('close', resolve)).then(async (code) => {
+    const lines = (await errors).trim().split('\n').slice(0, 3).join('; ');
+    if (code !== 0) throw new ShoalError('failed-precondition', `tar failed in ${directory}: ${lines}`);
+  });
+  // It is not awaited when the other side has failed first.
+  exited.catch(() => {});
+  return { child, exited };
+}
+
+/**
+ * Checks the destination, and then writes what `open` returns. A name that ends with .tar, .tar.gz or .tgz is a file,
+ * which appears only when it is complete. Any other is a directory, which must be new or empty.
+ */
+export async function writeArchive(path: string, open: () => Promise<Bytes>): Promise<void> {
+  if (path === '-') {
+    if (process.stdout.isTTY)
+      throw new ShoalError('invalid-argument', '"-" writes a tar archive to a pipe, not to a terminal');
+    return pipeline(await open(), process.stdout, { end: false });
+  }
+  if (!/\.(tar|tar\.gz|tgz)$/.test(path)) return unpack(path, open);
+  async function* content(): Bytes {
+    const bytes = await open();
+    yield* path.endsWith('gz') ? Readable.from(bytes).compose(createGzip()) : bytes;
+  }
+  await replaceFile(path, content());
+}
+
+async function unpack(directory: string, open: () => Promise<Bytes>): Promise<void> {
+  const { metadata } = tarOptions();
+  const names = await readdir(directory).catch((error: NodeJS.ErrnoException) =>
+    error.code === 'ENOENT' ? [] : undefined,
+  );
+  if (names?.length !== 0)
+    throw new ShoalError(
+      'invalid-argument',
+      `${directory} is not an empty directory: name a new one, or a file that ends with .tar or .tar.gz`,
+    );
+  const bytes = await open();
+  await mkdir(directory, { recursive: true });
+  // With --ignore-zeros, tar reads until the response ends, which says whether the export has succeeded.
+  const { child, exited } = startTar(
+    ['-x', '-p', '--ignore-zeros', '-f', '-', ...metadata, '-C', directory],
+    directory,
+  );
+  child.stdout.resume();
+  await pipeline(bytes, child.stdin).catch(async (error: NodeJS.ErrnoException) => {
+    if (error.code === 'EPIPE') await exited;
+    throw new ShoalError(
+      'failed-precondition',
+      `${messageOf(error)}. The files in ${directory} are incomplete`,
+    );
+  });
+  await exited;
+}

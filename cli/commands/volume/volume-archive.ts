@@ -1,0 +1,102 @@
+/** shoal volume import and export. */
+import { Readable } from 'node:stream';
+import type { Command } from 'commander';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { operationHeader, type StartedOperation } from '../../../proto/volumes/operations.ts';
+import type { Context } from '../../client/command-context.ts';
+import { print } from '../../output/output.ts';
+import { readArchive, writeArchive } from './local-archive.ts';
+import { followOperation, type ProgressLine, progressLine } from './operation-progress.ts';
+import { explainOlderDaemon, volumePath } from './volume-requests.ts';
+
+interface ImportFlags {
+  readonly node?: string;
+  readonly force?: boolean;
+  readonly quiet?: boolean;
+}
+
+interface ExportFlags {
+  readonly stop?: boolean;
+  readonly live?: boolean;
+  readonly quiet?: boolean;
+}
+
+export function addImport(volume: Command, context: Context): void {
+  volume
+    .command('import')
+    .description('fill a volume from a local directory or tar file')
+    .argument('<volume>')
+    .argument('<path>', 'a directory, a tar file (also with gzip), or - for standard input')
+    .option(
+      '--node <node>',
+      'node for the data (default: the volume’s node, or this manager for a new volume)',
+    )
+    .option('-f, --force', 'replace existing data, which is kept as an old copy for a week')
+    .option('-q, --quiet', 'suppress progress output')
+    .action(async (name: string, path: string, flags: ImportFlags) => {
+      const line = progressLine(context, flags);
+      const body = Readable.from(counted(await readArchive(path), `sending ${name}`, line), {
+        objectMode: false,
+      });
+      const query = { node: flags.node, force: String(flags.force === true) };
+      const { ID, Node } = await context
+        .client()
+        .post<StartedOperation>(`${volumePath(name)}/import`, body, query)
+        .catch(explainOlderDaemon)
+        .finally(() => line.clear());
+      await followOperation(context, name, ID, line);
+      print(`Volume ${name} has the imported data on node ${Node}.`);
+    });
+}
+
+export function addExport(volume: Command, context: Context): void {
+  volume
+    .command('export')
+    .description('copy a volume to a local directory or tar file')
+    .argument('<volume>')
+    .argument(
+      '<path>',
+      'a new directory, a file that ends with .tar, .tar.gz or .tgz, or - for standard output',
+    )
+    .option('--stop', 'stop the volume’s tasks during the export')
+    .option('--live', 'copy while tasks write; a database may be inconsistent')
+    .option('-q, --quiet', 'suppress progress output')
+    .action(async (name: string, path: string, flags: ExportFlags) => {
+      const line = progressLine(context, flags);
+      await writeArchive(path, async () =>
+        counted(await download(context, name, flags), `receiving ${name}`, line),
+      ).finally(() => line.clear());
+    });
+}
+
+async function download(context: Context, name: string, flags: ExportFlags): Promise<AsyncIterable<Buffer>> {
+  const query = { stop: String(flags.stop === true), live: String(flags.live === true) };
+  const response = await context
+    .client()
+    .open('POST', `${volumePath(name)}/export`, query)
+    .catch(explainOlderDaemon);
+  return (async function* () {
+    try {
+      yield* response;
+    } catch (cause) {
+      // Writers pass their own errors in here.
+      if (cause !== response.errored) throw cause;
+      const id = String(response.headers[operationHeader]);
+      await followOperation(context, name, id, progressLine(context, { quiet: true }));
+      throw new ShoalError('unavailable', `the export of volume ${name} was interrupted`, { cause });
+    }
+  })();
+}
+
+async function* counted(
+  pieces: AsyncIterable<Buffer>,
+  Text: string,
+  line: ProgressLine,
+): AsyncIterable<Buffer> {
+  let Bytes = 0;
+  for await (const piece of pieces) {
+    Bytes += piece.length;
+    line.show({ Text, Bytes });
+    yield piece;
+  }
+}

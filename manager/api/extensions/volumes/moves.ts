@@ -1,0 +1,116 @@
+/** Starts moves of volumes, and cancels operations. The leader runs them; clients poll the volume. */
+import { Router } from 'express';
+import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
+import { newId } from '../../../../proto/objects/ids.ts';
+import { nodeName } from '../../../../proto/objects/node.ts';
+import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
+import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import type { MoveOperation, MoveRequest, StartedOperation } from '../../../../proto/volumes/operations.ts';
+import type { View } from '../../../model/view.ts';
+import {
+  hasData,
+  refusalOfSource,
+  volumesMovedWith,
+  volumesOfOperation,
+  withOperation,
+} from '../../../model/volumes/operations.ts';
+import type { ApiHost, ManagedCluster } from '../../api-host.ts';
+import { lookupNode } from '../../http/lookup.ts';
+import { commit, jsonBody, managedCluster, pathOf } from '../../http/request.ts';
+import { lookupVolume, requireNoOperation } from './volume-lookup.ts';
+
+const shownRefusals = 5;
+
+export function moveRoutes(host: ApiHost): Router {
+  const routes = Router();
+  routes.post('/swarm/volumes/:name/move', async (request, response) => {
+    const move = readMoveRequest(jsonBody(request));
+    const cluster = await managedCluster(host, request);
+    response.json(await retryOnConflict(() => startMove(host, cluster, pathOf(request, 'name'), move)));
+  });
+  routes.post('/swarm/volumes/:name/cancel', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    const { Spec, Operation, Hostname } = lookupVolume(cluster.store, pathOf(request, 'name'));
+    if (!Operation) throw new ShoalError('conflict', `volume ${Spec.Name} has no operation to cancel`);
+    const Volumes = volumesOfOperation(cluster.store, Operation.ID).map((volume) => volume.Spec.Name);
+    await cancelOperation(cluster, Operation.ID);
+    response.json({ ID: Operation.ID, Volumes, Node: Hostname } satisfies StartedOperation);
+  });
+  return routes;
+}
+
+/** Does nothing when the operation has ended. Throws 'conflict' when it is too late. */
+export function cancelOperation(cluster: ManagedCluster, id: string): Promise<void> {
+  return retryOnConflict(async () => {
+    const volumes = volumesOfOperation(cluster.store, id);
+    const [{ Spec, Operation, Hostname } = {}] = volumes;
+    if (!Operation || Operation.IsCancelled) return;
+    if (Operation.IsCommitted) {
+      throw new ShoalError(
+        'conflict',
+        `it is too late to cancel: volume ${Spec?.Name} has its new data on node ${Hostname}, which only has to activate it. If that node is lost, remove it with \`shoal node rm\`, and then use \`shoal volume assign\``,
+      );
+    }
+    await commit(cluster, withOperation(volumes, { ...Operation, IsCancelled: true }));
+  });
+}
+
+function readMoveRequest(body: unknown): MoveRequest {
+  const { Node = '', Force = false, ...unknown } = (body ?? {}) as Record<string, unknown>;
+  if (typeof Node === 'string' && typeof Force === 'boolean' && Object.keys(unknown).length === 0)
+    return { Node, Force };
+  throw new ShoalError('invalid-argument', 'the body must be {"Node": NAME or ID, "Force": true or false}');
+}
+
+async function startMove(
+  host: ApiHost,
+  cluster: ManagedCluster,
+  name: string,
+  { Node, Force = false }: MoveRequest,
+): Promise<StartedOperation> {
+  const volume = lookupVolume(cluster.store, name);
+  const volumes = volumesMovedWith(cluster.store, volume);
+  const Volumes = volumes.map(({ Spec }) => Spec.Name);
+  for (const one of volumes) requireNoOperation(one);
+  const wanted = Node ? lookupNode(cluster, Node) : undefined;
+  if (wanted?.ID === volume.NodeID) return { ID: '', Volumes, Node: nodeName(wanted) };
+  requireSources(cluster.store, volumes);
+  const target = chooseTarget(cluster.volumeTransfers.targets(volumes, Force), wanted, volume);
+  const operation: MoveOperation = {
+    ID: newId(host.random),
+    Kind: 'move',
+    StartedAt: new Date(host.clock.now()).toISOString(),
+    Description: `being moved to node ${nodeName(target)}`,
+    Source: volume.NodeID,
+    Target: target.ID,
+    Step: 'prepare',
+    Progress: { Text: 'checking the nodes' },
+    ...(Force && { Force }),
+  };
+  await commit(cluster, withOperation(volumes, operation));
+  return { ID: operation.ID, Volumes, Node: nodeName(target) };
+}
+
+/** Throws unless the data of all volumes can be read. */
+export function requireSources(view: View, volumes: readonly Volume[]): void {
+  const refusal = volumes
+    .filter(hasData)
+    .map((volume) => refusalOfSource(view, volume))
+    .find(Boolean);
+  if (refusal) throw new ShoalError('failed-precondition', refusal);
+}
+
+function chooseTarget(
+  targets: ReturnType<ManagedCluster['volumeTransfers']['targets']>,
+  wanted: ClusterNode | undefined,
+  { Spec }: Volume,
+): ClusterNode {
+  const candidates = targets.filter(({ node }) => !wanted || node.ID === wanted.ID);
+  const suitable = candidates.find(({ refusal }) => refusal === undefined);
+  if (suitable) return suitable.node;
+  const reasons = candidates.slice(0, shownRefusals).map(({ refusal }) => refusal);
+  throw new ShoalError(
+    'failed-precondition',
+    `volume ${Spec.Name} can't be moved: ${reasons.join('; ') || 'the cluster has no other node'}`,
+  );
+}

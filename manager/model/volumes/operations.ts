@@ -1,0 +1,103 @@
+/** The changes that start, continue and end an operation on volumes, and the checks that must pass for it. Pure. */
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
+import type { ClusterNode, Volume, VolumeOperation } from '../../../proto/objects/objects.ts';
+import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
+import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import type { SourceVolume } from '../../../proto/volumes/transfer-requests.ts';
+import type { Change } from '../change.ts';
+import type { View } from '../view.ts';
+import { copyOn, damageOf, mayHoldData, ownerName } from './copies.ts';
+import { volumesPlacedWith } from './users.ts';
+import { damaged, ownerRemoved } from './wait-reasons.ts';
+
+const operationKinds: readonly VolumeOperation['Kind'][] = [
+  'move',
+  'import',
+  'export',
+  'restore',
+  'backup',
+  'remove',
+];
+
+export function volumesWithOperations(view: View): Volume[] {
+  return operationKinds.flatMap((kind) => view.find('volume', 'operation', kind));
+}
+
+export function volumesOfOperation(view: View, id: string): Volume[] {
+  return volumesWithOperations(view).filter(({ Operation }) => Operation?.ID === id);
+}
+
+/** Stores the operation in the records. The entry is refused when one of them has changed since it was read. */
+export function withOperation(volumes: readonly Volume[], Operation: VolumeOperation): Change[] {
+  return volumes.map((volume) => ({ op: 'update', kind: 'volume', object: { ...volume, Operation } }));
+}
+
+/** The record after its operation has ended. */
+export function withOutcome({ Operation, ...volume }: Volume, now: number, error?: string): Volume {
+  if (!Operation) return volume;
+  const { ID, Kind } = Operation;
+  const EndedAt = new Date(now).toISOString();
+  return { ...volume, Outcome: { ID, Kind, EndedAt, ...(error !== undefined && { Error: error }) } };
+}
+
+/** Records that pin a slot have no data. */
+export function hasData({ Spec }: Volume): boolean {
+  return !isSlotPin(Spec.Name);
+}
+
+/** The volumes that a move of `volume` takes along. Those that are on other nodes already stay there. */
+export function volumesMovedWith(view: View, volume: Volume): Volume[] {
+  return volumesPlacedWith(view, volume).filter(({ NodeID }) => NodeID === volume.NodeID);
+}
+
+/** What the owner has to find before it sends the volume. */
+export function sourceOf({ ID, Spec, Generation, Seen }: Volume): SourceVolume {
+  return { name: Spec.Name, ...(Seen === 'marker' && { marker: { ID, Generation } }) };
+}
+
+/** Why a node can't send or receive data at present; undefined when it can. */
+export function refusalOfHost(node: ClusterNode): string | undefined {
+  if (!hasCapability(node.Description.Engine.Labels, 'volumes'))
+    return `node ${nodeName(node)} runs a stock engine or an older shoald, which can't copy volumes: install the current shoald there`;
+  return node.Status.State === 'down' ? `node ${nodeName(node)} is down` : undefined;
+}
+
+/** Why the volume's data can't be read on its owner; undefined when it can. */
+export function refusalOfSource(view: View, volume: Volume): string | undefined {
+  const { Name } = volume.Spec;
+  const owner = view.get('node', volume.NodeID);
+  if (!owner) return ownerRemoved(view, volume);
+  const refusal = refusalOfHost(owner);
+  if (refusal) return `volume ${Name} can't be read, because ${refusal}`;
+  const damage = damageOf(view, volume);
+  if (damage) return damaged(view, volume, damage);
+  if (mayHoldData(copyOn(owner, Name))) return undefined;
+  return `volume ${Name} has no data yet, because no task has used it on node ${ownerName(view, volume)}. To change only its node, use "shoal volume assign ${Name} NODE --empty"`;
+}
+
+/** Why new data must not take the place of what `target` has under the volume's name; undefined when it may. */
+export function refusalOfOverwrite(
+  volume: Volume,
+  target: ClusterNode,
+  isForced: boolean,
+): string | undefined {
+  const [name, node] = [volume.Spec.Name, nodeName(target)];
+  const copy = copyOn(target, name);
+  if (copy?.IsExternal)
+    return `volume ${name} on node ${node} has a driver or a network server. Remove it there with "docker volume rm ${name}", or choose another node`;
+  if (!mayHoldData(copy)) return undefined;
+  const generation = copy.Marker?.ID === volume.ID ? copy.Marker.Generation : undefined;
+  if (generation !== undefined && generation > volume.Generation)
+    return `node ${node} has a newer copy of volume ${name} than the recorded one. Compare them with "shoal volume inspect ${name}"`;
+  if (isForced || (generation !== undefined && generation < volume.Generation)) return undefined;
+  return `node ${node} has other data in a volume named ${name}. Check it with "shoal volume inspect ${name}". With --force, that data is kept as an old copy for a week`;
+}
+
+/** The record after its new data was activated on its owner. The data on `source` is to become an old copy. */
+export function afterActivation({ FormerOwners, ...volume }: Volume, source: NodeId): Volume {
+  const { Generation, NodeID } = volume;
+  const earlier = FormerOwners?.Generation === Generation - 1 ? FormerOwners.NodeIDs : [];
+  const NodeIDs = [...new Set([...earlier, source])].filter((id) => id !== NodeID);
+  return { ...volume, Seen: 'marker', ...(NodeIDs.length > 0 && { FormerOwners: { Generation, NodeIDs } }) };
+}

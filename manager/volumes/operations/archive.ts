@@ -1,0 +1,46 @@
+/**
+ * Imports and exports a volume as a tar archive. The client's connection ends at one manager, the relay, and can't be
+ * repeated: an interrupted transfer fails the operation and changes nothing.
+ */
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import type { ExportOperation, ImportOperation } from '../../../proto/volumes/operations.ts';
+import type { TransferChannel } from '../../../proto/volumes/transfer-requests.ts';
+import { sourceOf } from '../../model/volumes/operations.ts';
+import type { OperationRun } from './operation-run.ts';
+import { replaceData, untilUsersStopped } from './replace-data.ts';
+
+export async function runImport(run: OperationRun<ImportOperation>): Promise<void> {
+  await replaceData(run, {
+    prepare: async () => ({ program: 'tar' }),
+    async fill(_volume, staging) {
+      const onProgress = ({ bytes }: { bytes: number }) => run.report({ Text: 'receiving', Bytes: bytes });
+      const request = { staging, channel: channelOf(run.context, run.operation) };
+      await run.request(run.operation.Target, 'receive-archive', request, { onProgress });
+      // A client whose own tar fails sends a well-formed archive with files missing, and then breaks off.
+      if (!(await run.until(() => run.operation.IsUploaded === true, run.unreachableMs)))
+        throw new ShoalError('unavailable', 'the upload was interrupted');
+    },
+  });
+}
+
+export async function runExport(run: OperationRun<ExportOperation>): Promise<void> {
+  const { Source, StopsUsers, IsLive } = run.operation;
+  if (StopsUsers) await untilUsersStopped(run, true);
+  const channel = channelOf(run.context, run.operation);
+  const request = { ...sourceOf(run.volumes()[0]!), channel, isLive: IsLive === true };
+  const onProgress = ({ bytes }: { bytes: number }) => run.report({ Text: 'sending', Bytes: bytes });
+  await run.request(Source, 'send-archive', request, { onProgress });
+}
+
+function channelOf(
+  { members }: OperationRun['context'],
+  { ID, Relay }: ImportOperation | ExportOperation,
+): TransferChannel {
+  const relay = members().find(({ nodeId }) => nodeId === Relay);
+  if (!relay)
+    throw new ShoalError(
+      'failed-precondition',
+      'the node that the client is connected to is no longer a manager',
+    );
+  return { address: relay.address, operation: ID, id: ID };
+}

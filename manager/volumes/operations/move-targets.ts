@@ -1,0 +1,77 @@
+/** Decides to which nodes volumes can be moved, by the scheduler's filters for the services that follow them. Pure. */
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
+import type { ClusterNode, Service, Task, Volume } from '../../../proto/objects/objects.ts';
+import type { View } from '../../model/view.ts';
+import { hasData, refusalOfHost, refusalOfOverwrite } from '../../model/volumes/operations.ts';
+import { followersOf } from '../../model/volumes/users.ts';
+import type { NodeFilter } from '../../scheduler/filter-types.ts';
+import { type NodeEntry, NodeTable } from '../../scheduler/node-table.ts';
+import { filtersFor, isAvailable } from '../../scheduler/placement-filters.ts';
+
+/** A node, and why the volumes can't be moved there; undefined when they can. */
+export interface MoveTarget {
+  readonly node: ClusterNode;
+  readonly refusal: string | undefined;
+}
+
+/** All nodes but the owner, those with the fewest tasks and volumes first. */
+export function moveTargets(view: View, volumes: readonly Volume[], isForced: boolean): MoveTarget[] {
+  const table = NodeTable.build(view);
+  const filters = filtersOf(view, table, volumes);
+  const load = ({ id, activeTasks }: NodeEntry) => activeTasks + view.find('volume', 'node', id).length;
+  const refusalOfData = (node: ClusterNode) =>
+    volumes
+      .filter(hasData)
+      .map((volume) => refusalOfHost(node) ?? refusalOfOverwrite(volume, node, isForced))
+      .find(Boolean);
+  return [...table.nodes.values()]
+    .filter(({ id }) => id !== volumes[0]?.NodeID)
+    .sort((a, b) => load(a) - load(b))
+    .map((entry) => ({
+      node: entry.node,
+      refusal: refusalOfEntry(entry, filters) ?? refusalOfData(entry.node),
+    }));
+}
+
+/**
+ * Why the services of a running move could not start on its target. A target that is not ready passes, because the
+ * move's requests wait for it for a while.
+ */
+export function refusalOfPlacement(
+  view: View,
+  volumes: readonly Volume[],
+  target: NodeId,
+): string | undefined {
+  const table = NodeTable.build(view);
+  const entry = table.nodes.get(target);
+  if (entry?.node.Spec.Availability === 'active' && !isAvailable(entry)) return undefined;
+  return entry && refusalOfEntry(entry, filtersOf(view, table, volumes));
+}
+
+type ServiceFilters = readonly (readonly [Service, NodeFilter[]])[];
+
+function filtersOf(view: View, table: NodeTable, volumes: readonly Volume[]): ServiceFilters {
+  const services = new Set(
+    volumes.flatMap(({ Spec }) => followersOf(view, Spec.Name).map(({ service }) => service)),
+  );
+  return [...services].map((service) => {
+    // Filters read nothing else of the task, and a service may have none at present.
+    const task = { ServiceID: service.ID } as Task;
+    return [service, filtersFor({ view, table, task, spec: service.Spec })];
+  });
+}
+
+function refusalOfEntry(entry: NodeEntry, services: ServiceFilters): string | undefined {
+  const { Spec, Status } = entry.node;
+  const node = `node ${nodeName(entry.node)}`;
+  if (Spec.Availability !== 'active')
+    return `${node} is ${Spec.Availability === 'drain' ? 'drained' : 'paused'}`;
+  if (!isAvailable(entry)) return `${node} is ${Status.State === 'down' ? 'down' : 'not ready'}`;
+  for (const [service, filters] of services) {
+    const failed = filters.find((filter) => !filter.passes(entry));
+    if (failed)
+      return `${node} can't run service ${service.Spec.Name}: ${failed.explain([entry], 1).join('; ')}`;
+  }
+  return undefined;
+}

@@ -1,0 +1,138 @@
+/** Moves volumes to another node with rsync: passes while their tasks run, and a last one that compares all content. */
+import { newId } from '../../../proto/objects/ids.ts';
+import type { Volume } from '../../../proto/objects/objects.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { within } from '../../../proto/runtime/runtime.ts';
+import type { MoveOperation } from '../../../proto/volumes/operations.ts';
+import type { StagingNeeds, TransferChannel } from '../../../proto/volumes/transfer-requests.ts';
+import { sourceOf, volumesMovedWith } from '../../model/volumes/operations.ts';
+import { followersOf } from '../../model/volumes/users.ts';
+import { refusalOfPlacement } from './move-targets.ts';
+import type { OperationRun } from './operation-run.ts';
+import { replaceData, requireNoOtherContainer } from './replace-data.ts';
+
+/** Much may have changed during a pass that took longer, so another one shortens the time without tasks. */
+const longPassMs = 30_000;
+const maxLivePasses = 3;
+const otherEndMs = 2_000;
+
+type Run = OperationRun<MoveOperation>;
+
+interface Pass {
+  readonly isFinal: boolean;
+  readonly dropsHardLinks?: boolean;
+  readonly text: string;
+  readonly totalBytes?: number | undefined;
+}
+
+export async function runMove(run: Run): Promise<void> {
+  /** By the volume's name. A new leader shows progress without them. */
+  const sizes = new Map<string, number>();
+  await replaceData(run, {
+    check: () => check(run),
+    prepare: (volume) => prepare(run, volume, sizes),
+    fill: (volume, staging) => copyWhileRunning(run, volume, staging, sizes.get(volume.Spec.Name)),
+    verify: (volume, staging) => copyRest(run, volume, staging),
+  });
+}
+
+/** Services and nodes may have changed since the move started. */
+function check(run: Run): void {
+  const { view, operation } = run;
+  const volumes = run.volumes();
+  const added = volumesMovedWith(view, volumes[0]!).find(({ Operation }) => Operation?.ID !== run.id);
+  const refusal = added
+    ? `a service now also mounts volume ${added.Spec.Name}, which is not part of this move: start the move again`
+    : refusalOfPlacement(view, volumes, operation.Target);
+  if (refusal) throw new ShoalError('failed-precondition', refusal);
+}
+
+async function prepare(run: Run, volume: Volume, sizes: Map<string, number>): Promise<StagingNeeds> {
+  const { Source, Target } = run.operation;
+  await requireNoOtherContainer(run, volume, Source, 'writes to');
+  const { labels, bytes, diskBytes, remap } = await run.request(Source, 'describe-source', sourceOf(volume));
+  sizes.set(volume.Spec.Name, bytes);
+  for (const { service } of followersOf(run.view, volume.Spec.Name)) {
+    if (service.Spec.Mode.Replicated?.Replicas === 0) continue;
+    const { Image, PullOptions } = service.Spec.TaskTemplate.ContainerSpec;
+    run.report({ Text: `pulling the image of ${service.Spec.Name}` });
+    await run.request(Target, 'pull-image', { image: Image, registryAuth: PullOptions?.RegistryAuth });
+  }
+  return { labels, freeBytes: diskBytes, program: 'rsync', remap };
+}
+
+async function copyWhileRunning(
+  run: Run,
+  volume: Volume,
+  staging: string,
+  totalBytes?: number,
+): Promise<void> {
+  const { clock } = run.context;
+  const { Name } = volume.Spec;
+  for (let passes = 1; passes <= maxLivePasses; passes += 1) {
+    const startedMs = clock.monotonicMs();
+    const progress =
+      passes === 1 ? { text: `copying ${Name}`, totalBytes } : { text: `copying the changes of ${Name}` };
+    await copy(run, volume, staging, { isFinal: false, ...progress });
+    if (clock.monotonicMs() - startedMs < longPassMs) break;
+  }
+  await requireNoOtherContainer(run, volume, run.operation.Source, 'writes to');
+}
+
+async function copyRest(run: Run, volume: Volume, staging: string): Promise<void> {
+  const pass = { isFinal: true, text: `copying the rest of ${volume.Spec.Name} and verifying` };
+  const staged = await copy(run, volume, staging, pass);
+  if (staged.hardLinks === undefined) return;
+  // rsync adds the source's hard links, but keeps those that the source has lost since an earlier pass.
+  const { hardLinks } = await run.request(run.operation.Source, 'count-hard-links', sourceOf(volume));
+  if (hardLinks !== staged.hardLinks) await copy(run, volume, staging, { ...pass, dropsHardLinks: true });
+}
+
+/** One pass of rsync, which is repeated when it is interrupted. */
+function copy(run: Run, volume: Volume, staging: string, { text, totalBytes, ...pass }: Pass) {
+  const { Source, Target } = run.operation;
+  return run.retrying(async () => {
+    const channel = newChannel(run);
+    const ended = new AbortController();
+    const { signal } = ended;
+    const onProgress = ({ bytes }: { bytes: number }) =>
+      run.report({ Text: text, Bytes: bytes, ...(totalBytes && { TotalBytes: totalBytes }) });
+    const ends = [
+      run.requestOnce(Target, 'receive-copy', { staging, channel, ...pass }, { signal, onProgress }),
+      run.requestOnce(
+        Source,
+        'send-copy',
+        { ...sourceOf(volume), channel, isFinal: pass.isFinal },
+        { signal },
+      ),
+    ] as const;
+    try {
+      return (await Promise.all(ends))[0];
+    } catch (error) {
+      throw await causeOf(run, error, ends);
+    } finally {
+      ended.abort();
+    }
+  });
+}
+
+/** When one end fails, the other only sees its connection close, and may report that first. */
+async function causeOf(run: Run, first: unknown, ends: readonly Promise<unknown>[]): Promise<unknown> {
+  const isConsequence = (error: unknown) => error instanceof ShoalError && error.code === 'unavailable';
+  if (!isConsequence(first)) return first;
+  const failures: unknown[] = [];
+  const settled = Promise.all(ends.map((end) => end.catch((error: unknown) => failures.push(error))));
+  await within(run.context.clock, otherEndMs, settled);
+  return failures.find((error) => !isConsequence(error)) ?? first;
+}
+
+/** Through a manager that is one of the two nodes, the data crosses the network only once. */
+function newChannel(run: Run): TransferChannel {
+  const { members, selfNodeId, random } = run.context;
+  const { Source, Target } = run.operation;
+  const [relay] = [Target, Source, selfNodeId].flatMap((id) =>
+    members().filter(({ nodeId }) => nodeId === id),
+  );
+  if (!relay) throw new ShoalError('unavailable', 'no manager can relay the data');
+  return { address: relay.address, operation: run.id, id: newId(random) };
+}

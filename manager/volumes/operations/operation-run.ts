@@ -1,0 +1,249 @@
+/**
+ * One operation on volumes while this manager leads. In: the store, and the link to the nodes. Out: what a runner needs
+ * to store its steps, wait for conditions and make requests. Everything rejects once `signal` has aborted.
+ */
+import pLimit from 'p-limit';
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
+import type { Volume } from '../../../proto/objects/objects.ts';
+import type { OperationProgress, VolumeOperation } from '../../../proto/objects/volume.ts';
+import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Clock, Log, Random, Timer } from '../../../proto/runtime/runtime.ts';
+import type {
+  VolumeRequestKind,
+  VolumeRequestOf,
+  VolumeResponseOf,
+} from '../../../proto/volumes/requests.ts';
+import type { Change, Propose } from '../../model/change.ts';
+import type { View } from '../../model/view.ts';
+import { volumesOfOperation, withOutcome } from '../../model/volumes/operations.ts';
+import type { VolumeHosts, VolumeRequestOptions } from '../volume-hosts.ts';
+
+/** Enough for a daemon or an engine to restart. Meanwhile the volume's tasks may be stopped. */
+const defaultUnreachableMs = 20_000;
+const retryMs = 500;
+/** A node that keeps returning and failing would otherwise never reach the limit. */
+const maxInterruptions = 10;
+/** Each report is a log entry. */
+const progressIntervalMs = 1_000;
+
+export interface OperationContext {
+  readonly store: View;
+  readonly propose: Propose;
+  readonly hosts: Pick<VolumeHosts, 'request'>;
+  readonly selfNodeId: string;
+  /** The managers, with host:port of each. */
+  readonly members: () => readonly { readonly nodeId: string; readonly address: string }[];
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  /** How long a node may be unreachable before an operation fails. */
+  readonly unreachableMs?: number | undefined;
+}
+
+/**
+ * Runs an operation from the step that its records have. When it resolves or rejects, the operation ends with that
+ * outcome, unless the runner has called `end` itself or this manager no longer leads.
+ */
+export type OperationRunner<Operation extends VolumeOperation> = (
+  run: OperationRun<Operation>,
+) => Promise<void>;
+
+export interface Ending {
+  /** Absent: a success. */
+  readonly error?: string | undefined;
+  /** Gets each record with its outcome. Undefined removes the record. */
+  readonly change?: (volume: Volume) => Volume | undefined;
+}
+
+export class OperationRun<Operation extends VolumeOperation = VolumeOperation> {
+  readonly id: string;
+  readonly context: OperationContext;
+  readonly view: View;
+  readonly #abort = new AbortController();
+  readonly #writes = pLimit(1);
+  readonly #waiting = new Set<() => void>();
+  #isStopped = false;
+  #progress: OperationProgress | undefined;
+  #progressTimer: Timer | undefined;
+
+  constructor(id: string, context: OperationContext) {
+    this.id = id;
+    this.context = context;
+    this.view = context.store;
+  }
+
+  /** Aborts when a user cancels the operation, when it has ended, and when this manager no longer leads. */
+  get signal(): AbortSignal {
+    return this.#abort.signal;
+  }
+
+  get unreachableMs(): number {
+    return this.context.unreachableMs ?? defaultUnreachableMs;
+  }
+
+  /** As it is stored now. */
+  get operation(): Operation {
+    const operation = this.volumes()[0]?.Operation;
+    if (!operation) throw new ShoalError('conflict', 'the operation has ended');
+    return operation as Operation;
+  }
+
+  /** The records that have the operation, as they are now. */
+  volumes(): Volume[] {
+    return volumesOfOperation(this.view, this.id);
+  }
+
+  nodeName(id: NodeId): string {
+    const node = this.view.get('node', id);
+    return node ? nodeName(node) : id;
+  }
+
+  /**
+   * Stores `fields` in the operation of all records, in one entry. `change` gets each stored record first and may throw.
+   * It is called again after a conflict or a lost response, so it may see its own result.
+   */
+  update(fields: Partial<Operation>, change = (volume: Volume): Volume => volume): Promise<void> {
+    if (fields.Progress) this.#progress = undefined;
+    return this.#write((volume) => {
+      this.signal.throwIfAborted();
+      return { ...change(volume), Operation: { ...volume.Operation!, ...fields } };
+    });
+  }
+
+  /** Shows progress to clients. May be called often: at most one report a second is stored. */
+  report(progress: OperationProgress): void {
+    if (this.signal.aborted) return;
+    this.#progress = progress;
+    this.#progressTimer ??= this.context.clock.after(progressIntervalMs, () => {
+      const Progress = this.#progress;
+      const isNew =
+        Progress && JSON.stringify(Progress) !== JSON.stringify(this.volumes()[0]?.Operation?.Progress);
+      void Promise.allSettled([isNew && this.update({ Progress } as Partial<Operation>)]).then(() => {
+        this.#progressTimer = undefined;
+        if (isNew && this.#progress) this.report(this.#progress);
+      });
+    });
+  }
+
+  /** Removes the operation from its records and stores its outcome. Does nothing when it has ended. */
+  end({ error, change = (volume) => volume }: Ending = {}): Promise<void> {
+    return this.#write((volume) => change(withOutcome(volume, this.context.clock.now(), error)));
+  }
+
+  /** Resolves with true as soon as `condition` holds after a commit, or with false after `timeoutMs`. */
+  until(condition: () => boolean, timeoutMs?: number): Promise<boolean> {
+    return new Promise((resolve, reject) => {
+      const finish = (settle: () => void): void => {
+        this.#waiting.delete(check);
+        timer?.cancel();
+        settle();
+      };
+      const check = (): void => {
+        try {
+          this.signal.throwIfAborted();
+          if (condition()) finish(() => resolve(true));
+        } catch (error) {
+          finish(() => reject(error));
+        }
+      };
+      const { clock } = this.context;
+      const timer =
+        timeoutMs === undefined ? undefined : clock.after(timeoutMs, () => finish(() => resolve(false)));
+      this.#waiting.add(check);
+      check();
+    });
+  }
+
+  /** A request to a node, which is repeated while the node is unreachable; see `retrying`. */
+  request<Kind extends VolumeRequestKind>(
+    nodeId: NodeId,
+    kind: Kind,
+    request: VolumeRequestOf<Kind>,
+    options: Omit<VolumeRequestOptions<Kind>, 'signal'> = {},
+  ): Promise<VolumeResponseOf<Kind>> {
+    return this.retrying(() => this.requestOnce(nodeId, kind, request, options));
+  }
+
+  /** The message of an error names the node. */
+  async requestOnce<Kind extends VolumeRequestKind>(
+    nodeId: NodeId,
+    kind: Kind,
+    request: VolumeRequestOf<Kind>,
+    options: VolumeRequestOptions<Kind> = {},
+  ): Promise<VolumeResponseOf<Kind>> {
+    const signal = options.signal ? AbortSignal.any([this.signal, options.signal]) : this.signal;
+    try {
+      return await this.context.hosts.request(nodeId, kind, request, { ...options, signal });
+    } catch (error) {
+      const node = `node ${this.nodeName(nodeId)}`;
+      if (signal.aborted || !isShoalError(error) || error.message.includes(node)) throw error;
+      throw new ShoalError(error.code, `on ${node}: ${error.message}`, { cause: error });
+    }
+  }
+
+  /** Repeats `work` while it fails with 'unavailable' or 'timeout', until that has lasted for `unreachableMs`. */
+  async retrying<T>(work: () => Promise<T>): Promise<T> {
+    const { clock } = this.context;
+    let failingSinceMs: number | undefined;
+    for (let interruptions = 0; ; ) {
+      const startedMs = clock.monotonicMs();
+      try {
+        return await work();
+      } catch (error) {
+        this.signal.throwIfAborted();
+        if (!isShoalError(error, 'unavailable') && !isShoalError(error, 'timeout')) throw error;
+        const nowMs = clock.monotonicMs();
+        const hadRecovered = nowMs - startedMs > this.unreachableMs && ++interruptions < maxInterruptions;
+        if (failingSinceMs === undefined || hadRecovered) failingSinceMs = nowMs;
+        if (nowMs - failingSinceMs >= this.unreachableMs) throw error;
+        this.report({ Text: `trying again: ${error.message}` });
+      }
+      await this.until(() => false, retryMs);
+    }
+  }
+
+  /** Must be called after each commit. */
+  onCommit(): void {
+    const [volume] = this.volumes();
+    if (!volume) this.stop();
+    else if (volume.Operation?.IsCancelled) this.#abort.abort(new ShoalError('conflict', 'it was cancelled'));
+    for (const check of [...this.#waiting]) check();
+  }
+
+  /** Stores nothing from now on. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#progressTimer?.cancel();
+    this.#abort.abort(new ShoalError('not-leader', 'this manager no longer runs the operation'));
+    for (const check of [...this.#waiting]) check();
+  }
+
+  /** It never gives up while this manager leads, because an entry whose result is unknown may still be applied. */
+  #write(change: (volume: Volume) => Volume | undefined): Promise<void> {
+    const { propose, clock, log } = this.context;
+    return this.#writes(async () => {
+      for (;;) {
+        if (this.#isStopped && this.volumes().length === 0) return;
+        if (this.#isStopped) throw this.signal.reason;
+        const changes = this.volumes().map((volume): Change => {
+          const object = change(volume);
+          return object
+            ? { op: 'update', kind: 'volume', object }
+            : { op: 'remove', kind: 'volume', id: volume.ID };
+        });
+        try {
+          if (changes.length > 0) await propose(changes);
+          return;
+        } catch (error) {
+          if (isShoalError(error, 'out-of-sequence')) continue;
+          log.debug(
+            { operation: this.id, error: messageOf(error) },
+            'a step of a volume operation is not stored yet',
+          );
+          await new Promise<void>((resolve) => clock.after(retryMs, resolve));
+        }
+      }
+    });
+  }
+}

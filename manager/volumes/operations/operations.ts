@@ -1,0 +1,75 @@
+/**
+ * Runs the operations that records of volumes have. In: the store. Out: requests to nodes, the steps of each operation
+ * in its records, and in the end its outcome. A new leader continues at the stored step. It has no timer while there is
+ * no operation.
+ */
+import type { VolumeOperation } from '../../../proto/objects/volume.ts';
+import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Commit } from '../../model/store-event.ts';
+import { volumesWithOperations } from '../../model/volumes/operations.ts';
+import { type OperationContext, OperationRun, type OperationRunner } from './operation-run.ts';
+
+// biome-ignore lint/suspicious/noExplicitAny: each runner knows the fields of its own kind
+export type Runners = Partial<Record<VolumeOperation['Kind'], OperationRunner<any>>>;
+
+export class VolumeOperations {
+  readonly #context: OperationContext;
+  readonly #runners: Runners;
+  readonly #runs = new Map<string, OperationRun>();
+
+  constructor(context: OperationContext, runners: Runners) {
+    this.#context = context;
+    this.#runners = runners;
+  }
+
+  start(): void {
+    for (const { Operation } of volumesWithOperations(this.#context.store)) this.#begin(Operation!);
+  }
+
+  onCommit(commit: Commit): void {
+    for (const run of this.#runs.values()) run.onCommit();
+    if (commit.kind !== 'changed' || commit.events.some(({ kind }) => kind === 'volume')) this.start();
+  }
+
+  stop(): void {
+    for (const run of this.#runs.values()) run.stop();
+  }
+
+  #begin(operation: VolumeOperation): void {
+    if (this.#runs.has(operation.ID)) return;
+    const run = new OperationRun(operation.ID, this.#context);
+    this.#runs.set(run.id, run);
+    void this.#execute(run, operation).finally(() => {
+      run.stop();
+      this.#runs.delete(run.id);
+    });
+  }
+
+  async #execute(run: OperationRun, { Kind }: VolumeOperation): Promise<void> {
+    const fields = { operation: Kind, volumes: run.volumes().map(({ Spec }) => Spec.Name) };
+    let error: string | undefined;
+    try {
+      // Listeners of the store must not propose.
+      await undefined;
+      run.onCommit();
+      run.signal.throwIfAborted();
+      const runner = this.#runners[Kind];
+      if (!runner)
+        throw new ShoalError('not-supported', `the leader's shoald does not support "${Kind}": upgrade it`);
+      await runner(run);
+    } catch (thrown) {
+      const reason: unknown = run.signal.aborted ? run.signal.reason : thrown;
+      if (run.signal.aborted && isShoalError(reason, 'not-leader')) return;
+      error = messageOf(reason);
+    }
+    const { log } = this.#context;
+    await run.end({ error }).then(
+      () => {
+        if (error === undefined) log.info(fields, 'an operation on volumes has ended');
+        else log.warn({ ...fields, error }, 'an operation on volumes has failed');
+      },
+      // The next leader repeats the last step.
+      () => {},
+    );
+  }
+}

@@ -1,0 +1,191 @@
+/**
+ * The steps that give volumes new data, for moves, imports and restores. A staging volume on the target is filled while
+ * the tasks run. Then they are stopped, one log entry changes owner and generation, and the target activates the data.
+ * A failure before that entry leaves everything as it was. After it nothing goes back by itself.
+ */
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import type { ClusterNode, Volume } from '../../../proto/objects/objects.ts';
+import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { stagingName } from '../../../proto/volumes/copy-names.ts';
+import type { ReplaceOperation, ReplaceStep } from '../../../proto/volumes/operations.ts';
+import type { StagingNeeds } from '../../../proto/volumes/transfer-requests.ts';
+import { afterActivation, hasData, refusalOfOverwrite } from '../../model/volumes/operations.ts';
+import { nextGeneration } from '../../model/volumes/records.ts';
+import { liveTasksOf, tasksUsing } from '../../model/volumes/users.ts';
+import type { OperationRun } from './operation-run.ts';
+
+const activationRetryMs = 1_000;
+
+/** What differs between the kinds. Each function may be called again, also by another leader. */
+export interface DataSource {
+  /** Checks what it can before anything is copied. `freeBytes` is for this volume alone. */
+  prepare?(volume: Volume): Promise<Partial<StagingNeeds>>;
+  /** Fills the engine volume `staging` on the target, which may have the data of an earlier attempt. */
+  fill(volume: Volume, staging: string): Promise<void>;
+  /** Completes the staged data after the tasks have stopped. With it, the owner must stay reachable until then. */
+  verify?(volume: Volume, staging: string): Promise<void>;
+  /** Throws when the data must no longer be replaced. Called before the tasks are stopped, and for the commit. */
+  check?(): void;
+}
+
+type Run = OperationRun<ReplaceOperation>;
+
+/** Runs the remaining steps, and ends the operation after a success. */
+export async function replaceData<Operation extends ReplaceOperation>(
+  ofKind: OperationRun<Operation>,
+  source: DataSource,
+): Promise<void> {
+  const run = ofKind as unknown as Run;
+  const enter = (Step: ReplaceStep, Text: string, more: Partial<ReplaceOperation> = {}) =>
+    run.update({ Step, Progress: { Text }, ...more });
+  if (run.operation.Step === 'prepare') {
+    check(run, source);
+    await prepare(run, source);
+    await enter('copy', 'copying');
+  }
+  if (run.operation.Step === 'copy') {
+    await stage(run, source.fill);
+    check(run, source);
+    await requireOnlyTasks(run);
+    await enter('stop', 'stopping the tasks', { StopsUsers: true });
+  }
+  if (run.operation.Step === 'stop') {
+    await untilUsersStopped(
+      run,
+      source.verify !== undefined || run.operation.Source === run.operation.Target,
+    );
+    await enter('verify', 'copying the rest and verifying');
+  }
+  if (run.operation.Step === 'verify') {
+    await stage(run, source.verify);
+    await requireOnlyTasks(run);
+    await commit(run, source);
+  }
+  await activate(run);
+}
+
+function withData(run: Run): Volume[] {
+  return run.volumes().filter(hasData);
+}
+
+function targetOf(run: Run): ClusterNode {
+  const target = run.view.get('node', run.operation.Target);
+  if (!target) throw new ShoalError('failed-precondition', 'the target node was removed from the cluster');
+  return target;
+}
+
+function check(run: Run, source: DataSource): void {
+  for (const volume of withData(run)) {
+    const refusal = refusalOfOverwrite(volume, targetOf(run), run.operation.Force === true);
+    if (refusal) throw new ShoalError('failed-precondition', refusal);
+  }
+  source.check?.();
+}
+
+async function prepare(run: Run, source: DataSource): Promise<void> {
+  await requireOnlyTasks(run);
+  let freeBytes = 0;
+  for (const volume of withData(run)) {
+    const needs = await source.prepare?.(volume);
+    freeBytes += needs?.freeBytes ?? 0;
+    await run.request(run.operation.Target, 'create-staging', {
+      name: volume.Spec.Name,
+      staging: stagingName(run.id, volume.ID),
+      labels: volume.Spec.Labels,
+      ...needs,
+      freeBytes,
+    });
+  }
+}
+
+/** The flush also shows that the target is there and still has the staged data. */
+async function stage(run: Run, work: DataSource['verify']): Promise<void> {
+  for (const volume of withData(run)) {
+    const staging = stagingName(run.id, volume.ID);
+    await work?.(volume, staging);
+    await run.request(run.operation.Target, 'flush-staging', { staging });
+  }
+}
+
+/** Any other container on the target would keep the replaced directory, even one that only reads. */
+async function requireOnlyTasks(run: Run): Promise<void> {
+  for (const volume of withData(run))
+    await requireNoOtherContainer(run, volume, run.operation.Target, 'mounts');
+}
+
+/** Throws when a container that the cluster won't stop for the volume mounts or writes it on the node. */
+export async function requireNoOtherContainer(
+  run: Pick<OperationRun, 'view' | 'request' | 'nodeName'>,
+  { Spec: { Name } }: Volume,
+  nodeId: NodeId,
+  use: 'mounts' | 'writes to',
+): Promise<void> {
+  const { containers } = await run.request(nodeId, 'list-containers', { name: Name });
+  const tasks = new Set<string | undefined>(tasksUsing(run.view, Name, nodeId).map(({ ID }) => ID));
+  const other = containers.find(
+    ({ taskId, isWriter }) => !tasks.has(taskId) && (isWriter || use === 'mounts'),
+  );
+  if (!other) return;
+  throw new ShoalError(
+    'in-use',
+    `container ${other.name} on node ${run.nodeName(nodeId)} ${use} volume ${Name}, and the cluster does not stop it for that volume: stop it first`,
+  );
+}
+
+/**
+ * Waits until the tasks have stopped, after StopsUsers was stored. Tasks on an owner that is down never report that.
+ * With `needsOwner` this then fails after a while; otherwise those tasks are stopped when their node returns.
+ */
+export async function untilUsersStopped(
+  run: Pick<OperationRun, 'view' | 'volumes' | 'until' | 'unreachableMs' | 'nodeName'>,
+  needsOwner: boolean,
+): Promise<void> {
+  for (const { ID, NodeID } of run.volumes()) {
+    const isLost = () => (run.view.get('node', NodeID)?.Status.State ?? 'down') === 'down';
+    const haveStopped = () => liveTasksOf(run.view, run.view.get('volume', ID)!).length === 0;
+    while (!haveStopped()) {
+      await run.until(() => haveStopped() || isLost());
+      if (haveStopped() || !needsOwner) break;
+      if (!(await run.until(() => !isLost(), run.unreachableMs)))
+        throw new ShoalError('unavailable', `node ${run.nodeName(NodeID)} is down`);
+    }
+  }
+}
+
+async function commit(run: Run, source: DataSource): Promise<void> {
+  const Progress = { Text: `activating the data on node ${run.nodeName(run.operation.Target)}` };
+  await run.update({ Step: 'activate', IsCommitted: true, Progress }, (volume) => {
+    if (volume.Operation?.IsCommitted) return volume;
+    check(run, source);
+    return nextGeneration(volume, targetOf(run));
+  });
+}
+
+/** Waits for the target without a limit, because only it has the data of this generation. */
+async function activate(run: Run): Promise<void> {
+  const { Source, Target } = run.operation;
+  const lost: string[] = [];
+  for (const { ID, Spec, Generation } of withData(run)) {
+    const request = { name: Spec.Name, staging: stagingName(run.id, ID), marker: { ID, Generation } };
+    for (;;) {
+      try {
+        await run.requestOnce(Target, 'activate', request);
+        break;
+      } catch (error) {
+        run.signal.throwIfAborted();
+        if (isShoalError(error, 'not-found') || !run.view.get('node', Target)) {
+          lost.push(Spec.Name);
+          break;
+        }
+        run.report({ Text: `waiting to activate the data: ${messageOf(error)}` });
+        await run.until(() => false, activationRetryMs);
+      }
+    }
+  }
+  if (lost.length === 0) {
+    return run.end({ change: (volume) => (hasData(volume) ? afterActivation(volume, Source) : volume) });
+  }
+  const error = `the new data of ${lost.join(', ')} was lost before it was activated: its node or its staging volume was removed. To continue with the former data, run "shoal volume assign ${lost[0]} ${run.nodeName(Source)}"`;
+  // With this evidence, no task starts on what the target has in its place.
+  await run.end({ error, change: (volume) => (hasData(volume) ? { ...volume, Seen: 'marker' } : volume) });
+}

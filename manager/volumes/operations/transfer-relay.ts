@@ -1,0 +1,128 @@
+/**
+ * Connects the two ends of a transfer on a manager, because workers listen on no port. In: nodes' connections, and the
+ * API's imports and exports. Out: their bytes, with backpressure. Only the nodes of a running operation are accepted,
+ * and their connections are closed when the operation ends.
+ */
+import type { Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
+import type { VolumeOperation } from '../../../proto/objects/volume.ts';
+import { asShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { type Clock, within } from '../../../proto/runtime/runtime.ts';
+import { readLine, transferKeepaliveMs, writeLine } from '../../../proto/volumes/transfer-connection.ts';
+import type { Commit } from '../../model/store-event.ts';
+import type { View } from '../../model/view.ts';
+import { volumesOfOperation } from '../../model/volumes/operations.ts';
+
+const helloTimeoutMs = 10_000;
+
+export interface TransferRelayOptions {
+  readonly store: View & { onCommit(listener: (commit: Commit) => void): () => void };
+  readonly readBarrier: () => Promise<void>;
+  readonly clock: Clock;
+}
+
+export class TransferRelay {
+  readonly #options: TransferRelayOptions;
+  /** By the operation: the last connection that waits for its other end. An operation makes one transfer at a time. */
+  readonly #waiting = new Map<
+    string,
+    { readonly id: string; readonly nodeId: string; readonly socket: Duplex }
+  >();
+  /** By the operation: requests to this manager's API. */
+  readonly #clients = new Map<string, (socket: Duplex) => void>();
+
+  constructor(options: TransferRelayOptions) {
+    this.#options = options;
+  }
+
+  /** Serves a connection. `nodeOf` returns the node that its certificate names, or throws. */
+  async accept(socket: Socket, nodeOf: () => string): Promise<void> {
+    socket.allowHalfOpen = false;
+    socket.setNoDelay(true).setKeepAlive(true, transferKeepaliveMs);
+    socket.on('error', () => {});
+    try {
+      const nodeId = nodeOf();
+      const hello = await within(this.#options.clock, helloTimeoutMs, readLine(socket));
+      if (!hello) throw new ShoalError('timeout', 'the node did not name its transfer');
+      const operation = await this.#operationFor(String(hello.operation), nodeId);
+      if (socket.destroyed) return;
+      this.#closeWith(operation.ID, socket);
+      if (operation.Kind === 'move') this.#pair(operation.ID, String(hello.id), nodeId, socket);
+      else this.#passToClient(operation.ID, socket);
+    } catch (error) {
+      const { code, message } = asShoalError(error);
+      writeLine(socket, { code, message });
+      socket.end().resume();
+      const timer = this.#options.clock.after(helloTimeoutMs, () => socket.destroy());
+      socket.on('close', () => timer.cancel());
+    }
+  }
+
+  /** Calls `connected` with the node's connection for an import or export, once. The result stops the waiting. */
+  expect(operationId: string, connected: (socket: Duplex) => void): () => void {
+    this.#clients.set(operationId, connected);
+    return () => void this.#clients.delete(operationId);
+  }
+
+  async #operationFor(id: string, nodeId: string): Promise<VolumeOperation> {
+    const { store, readBarrier } = this.#options;
+    if (volumesOfOperation(store, id).length === 0) {
+      await readBarrier().catch((cause: unknown) => {
+        throw new ShoalError('unavailable', 'the manager that relays the data has no leader', { cause });
+      });
+    }
+    const operation = volumesOfOperation(store, id)[0]?.Operation;
+    if (operation && nodesOf(operation).includes(nodeId)) return operation;
+    throw new ShoalError(
+      'permission-denied',
+      `node ${nodeId} is not part of a running transfer with this id`,
+    );
+  }
+
+  #closeWith(operationId: string, socket: Duplex): void {
+    const { store } = this.#options;
+    const stop = store.onCommit(() => {
+      if (volumesOfOperation(store, operationId).length > 0) return;
+      stop();
+      socket.destroy();
+    });
+    socket.on('close', stop);
+  }
+
+  #pair(operationId: string, id: string, nodeId: string, socket: Duplex): void {
+    const other = this.#waiting.get(operationId);
+    if (other?.id !== id || other.nodeId === nodeId || other.socket.destroyed) {
+      other?.socket.destroy();
+      this.#waiting.set(operationId, { id, nodeId, socket });
+      socket.on('close', () => {
+        if (this.#waiting.get(operationId)?.socket === socket) this.#waiting.delete(operationId);
+      });
+      return;
+    }
+    this.#waiting.delete(operationId);
+    for (const end of [socket, other.socket]) writeLine(end, {});
+    forward(socket, other.socket);
+    forward(other.socket, socket);
+  }
+
+  #passToClient(operationId: string, socket: Duplex): void {
+    const connected = this.#clients.get(operationId);
+    if (!connected)
+      throw new ShoalError('failed-precondition', 'the transfer was interrupted: start it again');
+    this.#clients.delete(operationId);
+    writeLine(socket, {});
+    connected(socket);
+  }
+}
+
+function nodesOf(operation: VolumeOperation & { Source?: string; Target?: string }): (string | undefined)[] {
+  const { Kind, Source, Target } = operation;
+  if (Kind === 'move') return [Source, Target];
+  return Kind === 'import' ? [Target] : Kind === 'export' ? [Source] : [];
+}
+
+function forward(from: Duplex, to: Duplex): void {
+  from.pipe(to);
+  // What `from` has sent is still delivered, and what `to` sends is dropped, so that it can close.
+  from.on('close', () => to.unpipe().end().resume());
+}
