@@ -63,11 +63,11 @@ function stateOf(view: View, volume: Volume): Pick<ListedVolume, 'State' | 'Prob
     Problem: { Message, Remedies: [...first, ...remedies(view, volume, State)] },
   });
   if (!node) {
-    const message = `it is on node ${owner}, which was removed from the cluster`;
+    const message = `it is on node ${owner}, which is not in the cluster`;
     return failing(
       'node-removed',
       message,
-      ...(isSlotPin(name) ? [] : ['join that machine to the cluster again']),
+      ...(isSlotPin(name) ? [] : ['join that machine to the cluster']),
     );
   }
   if (volume.Operation) return { State: 'busy' };

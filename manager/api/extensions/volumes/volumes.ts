@@ -3,6 +3,7 @@
  * types of proto/api/volumes.ts, and changes of records. Each operation has a router of its own in this folder.
  */
 
+import { copiesLimitMs, listLimitMs, withSizes } from './volume-sizes.ts';
 import { type Request, Router } from 'express';
 import { type AssignRequest, type ListedVolume, volumeStates } from '../../../../proto/api/volumes.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
@@ -19,7 +20,7 @@ import {
   wordsOf,
 } from '../../http/filters.ts';
 import { lookupNode } from '../../http/lookup.ts';
-import { commit, idMaker, jsonBody, managedCluster, pathOf, scopeOf } from '../../http/request.ts';
+import { commit, idMaker, jsonBody, managedCluster, pathOf, scopeOf, strictFlag } from '../../http/request.ts';
 import { streamList } from '../../http/response-stream.ts';
 import { mountWarnings } from '../../validation/mount-warnings.ts';
 import { type Assignment, assignmentChanges, assignmentResponse } from './assignment.ts';
@@ -38,14 +39,19 @@ function readingRoutes(host: ApiHost): Router {
   routes.get('/swarm/volumes', async (request, response) => {
     const filters = readFilters(request);
     const cluster = await managedCluster(host, request);
-    await streamList(response, listedVolumes(cluster.store).filter(volumeFilter(cluster, filters)));
+    const volumes = listedVolumes(cluster.store).filter(volumeFilter(cluster, filters));
+    const hasSizes = strictFlag(request, 'size');
+    await streamList(response, hasSizes ? await withSizes(cluster, volumes, ({ Name }) => Name, listLimitMs) : volumes);
   });
   routes.get('/swarm/volumes/:name', async (request, response) => {
-    const { store } = await managedCluster(host, request);
-    const name = volumeNameOf(store, pathOf(request, 'name'));
-    const volume = inspectedVolume(store, name);
+    const cluster = await managedCluster(host, request);
+    const name = volumeNameOf(cluster.store, pathOf(request, 'name'));
+    const volume = inspectedVolume(cluster.store, name);
     if (!volume) throw new ShoalError('not-found', `volume ${name} not found`);
-    response.json(volume);
+    if (!strictFlag(request, 'size')) return void response.json(volume);
+    const Copies = await withSizes(cluster, volume.Copies, () => name, copiesLimitMs);
+    const { Size, ChangedAt } = Copies.find(({ Status }) => Status === 'current') ?? {};
+    response.json({ ...volume, Size, ChangedAt, Copies });
   });
   routes.get('/swarm/volume-warnings', async (request, response) => {
     const { store } = await managedCluster(host, request);
@@ -72,7 +78,8 @@ function assignRoutes(host: ApiHost): Router {
     const changes = assignmentChanges(store, assignment);
     const answer = assignmentResponse(visibleStore(cluster, request), assignment, changes);
     if (changes.length > 0) await commit(cluster, changes);
-    response.json(answer);
+    const GivenUp = await withSizes(cluster, answer.GivenUp, () => answer.Name, copiesLimitMs);
+    response.json({ ...answer, GivenUp });
   });
 }
 

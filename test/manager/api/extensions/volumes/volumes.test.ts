@@ -28,7 +28,7 @@ describe('API: volumes', () => {
       ['reserved', () => cluster.changeVolume('data', { IsReserved: true }), undefined],
       ['busy', () => cluster.changeVolume('data', { Operation: moving }), undefined],
       ['node-down', () => cluster.markDown('h1'), /h1, which is down.*start h1.*assign data NODE --empty/],
-      ['node-removed', () => cluster.removeNode('h1'), /h1, which was removed.*restore data --node NODE/],
+      ['node-removed', () => cluster.removeNode('h1'), /h1, which is not in the cluster.*restore data --node NODE/],
       ['missing', () => cluster.report('h1', 'data', 'none'), /h1 no longer has it/],
       ['replaced', () => cluster.report('h1', 'data'), /created again.*shoal volume assign data h1"/],
     ];

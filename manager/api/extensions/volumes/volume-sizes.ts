@@ -1,0 +1,40 @@
+/** Asks nodes for the sizes of their volumes. A node that is down, too old or too slow only leaves sizes unknown. */
+import type { VolumeSize } from '../../../../proto/api/volumes.ts';
+import { asId, type NodeId } from '../../../../proto/objects/ids.ts';
+import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
+import { groupBy } from '../../../../proto/runtime/grouping.ts';
+import type { ManagedCluster } from '../../api-host.ts';
+import { reportsVolumes } from './volume-responses.ts';
+
+export const listLimitMs = 2_000;
+/** Longer, because users choose between copies by their sizes. */
+export const copiesLimitMs = 5_000;
+/** Several, so that a volume with millions of files doesn't leave all others of its node without a size. */
+const requestsPerNode = 4;
+
+/** `rows` with the size of the volume that `nameOf` names on each row's node. */
+export async function withSizes<T extends VolumeSize & { readonly NodeID: string }>(
+  { store, volumeHosts }: ManagedCluster,
+  rows: readonly T[],
+  nameOf: (row: T) => string,
+  timeoutMs: number,
+): Promise<T[]> {
+  const measurable = rows.filter((row) => {
+    const node = store.get('node', asId<NodeId>(row.NodeID));
+    return node?.Status.State === 'ready' && reportsVolumes(node) && !isSlotPin(nameOf(row));
+  });
+  const batches = [...groupBy(measurable, ({ NodeID }) => NodeID).values()].flatMap((own) =>
+    own.slice(0, requestsPerNode).map((_, first) => own.filter((_row, at) => at % requestsPerNode === first)),
+  );
+  const measured = new Map<T, T>();
+  const measure = async (batch: readonly T[]): Promise<void> => {
+    const nodeId = asId<NodeId>(batch[0]!.NodeID);
+    const { sizes } = await volumeHosts.request(nodeId, 'measure', { names: batch.map(nameOf) }, { timeoutMs });
+    for (const row of batch) {
+      const size = sizes.find(({ name }) => name === nameOf(row));
+      if (size) measured.set(row, { ...row, Size: size.bytes, ChangedAt: size.changedAt });
+    }
+  };
+  await Promise.allSettled(batches.map(measure));
+  return rows.map((row) => measured.get(row) ?? row);
+}
