@@ -69,6 +69,7 @@ export interface InspectedVolume extends Omit<ListedVolume, 'State'> {
   readonly PlacedWith: readonly string[];
   /** The current copy first. */
   readonly Copies: readonly ListedCopy[];
+  readonly OldCopies: readonly ListedOldCopy[];
 }
 
 /** A volume of the name on one node, as that node last reported it. */
@@ -81,6 +82,13 @@ export interface ListedCopy extends VolumeSize {
    * never started. `unknown`: nothing says how it relates to the volume.
    */
   readonly Status: 'current' | 'outdated' | 'unused' | 'unknown';
+}
+
+/** Data that a move, an import or a restore has replaced. It is kept for a week in a volume with another name. */
+export interface ListedOldCopy extends ListedCopy {
+  readonly Name: string;
+  /** RFC 3339. */
+  readonly KeptUntil: string;
 }
 
 /** `db` or `db.2`. */
@@ -114,6 +122,12 @@ export interface AssignResponse {
   readonly IsChanged: boolean;
   /** The copies that tasks no longer use. They stay on their nodes. */
   readonly GivenUp: readonly ListedCopy[];
+  readonly Warnings: readonly string[];
+}
+
+/** The response of DELETE /swarm/volumes/NAME. */
+export interface RemoveResponse {
+  /** About data that stays on nodes. */
   readonly Warnings: readonly string[];
 }
 

@@ -37,3 +37,8 @@ export function timeOfOldCopy(name: string): number | undefined {
     : Number.NaN;
   return Number.isNaN(timeMs) ? undefined : timeMs;
 }
+
+/** The name of the volume of which `name` is an old copy; other names unchanged. */
+export function withoutOldCopySuffix(name: string): string {
+  return timeOfOldCopy(name) === undefined ? name : name.slice(0, name.lastIndexOf('.old-'));
+}

@@ -1,8 +1,10 @@
-/** shoal volume assign, and the hint for create. */
+/** shoal volume assign and rm, and hints for Docker's other verbs. */
+
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
-import type { AssignRequest, AssignResponse } from '../../../proto/api/volumes.ts';
-import type { Context } from '../../client/command-context.ts';
+import type { AssignRequest, AssignResponse, RemoveResponse } from '../../../proto/api/volumes.ts';
+import { isShoalError } from '../../../proto/runtime/errors.ts';
+import { type Context, forEach } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import { contentText } from '../../output/volume-text.ts';
 import { UsageError } from '../../usage-error.ts';
@@ -28,6 +30,29 @@ export function addAssign(volume: Command, context: Context): void {
       }
       for (const warning of Warnings) printNote(`Warning: ${warning}`);
     });
+}
+
+export function addRemove(volume: Command, context: Context): void {
+  volume
+    .command('rm')
+    .alias('remove')
+    .description('remove volumes that no service mounts, with their data')
+    .argument('<volume...>')
+    .option('-f, --force', 'forget a volume whose node is down or gone, and ignore unknown names')
+    .action((names: string[], { force = false }: { force?: boolean }) =>
+      forEach(names, async (name) => {
+        const { Warnings } = await context
+          .client()
+          .delete<RemoveResponse>(volumePath(name), { force: String(force) })
+          .catch(explainOlderDaemon)
+          .catch((error: unknown) => {
+            if (force && isShoalError(error, 'not-found')) return { Warnings: [error.message] };
+            throw error;
+          });
+        print(name);
+        for (const warning of Warnings) printNote(`Warning: ${warning}`);
+      }),
+    );
 }
 
 /** Docker's verbs that the cluster doesn't have, and what to do instead. */

@@ -5,7 +5,7 @@ import { type Context, collect, filterQuery, listOptions } from '../../client/co
 import { type InspectFlags, inspect, inspectOptions } from '../../output/inspect.ts';
 import { type Column, type ListOptions, printList, printNote } from '../../output/output.ts';
 import { ago, naturalOrder } from '../../output/value-text.ts';
-import { backupText, copyLines, sizeText } from '../../output/volume-text.ts';
+import { backupText, contentText, copyLines, sizeText } from '../../output/volume-text.ts';
 import { getVolume, getVolumes } from './volume-requests.ts';
 
 const labelWidth = 16;
@@ -64,7 +64,7 @@ export function addInspect(volume: Command, context: Context): void {
 }
 
 function pretty(volume: InspectedVolume, nowMs: number): string {
-  const { Name, Stack, Node, Problem, Users, PlacedWith, Outcome, Copies } = volume;
+  const { Name, Stack, Node, Problem, Users, PlacedWith, Outcome, Copies, OldCopies } = volume;
   const users = Users.map((user) => `${userName(user)}${user.IsWritable ? '' : ' (read-only)'}`);
   const outcome =
     Outcome &&
@@ -86,5 +86,10 @@ function pretty(volume: InspectedVolume, nowMs: number): string {
       value ? [`${`${name}:`.padEnd(labelWidth)}${value}`] : [],
     ),
     ...(Copies.length > 0 ? ['Copies:', ...copyLines(Copies, nowMs)] : []),
+    ...(OldCopies.length > 0 ? ['Old copies:'] : []),
+    ...OldCopies.map(
+      (copy) =>
+        ` - ${copy.Name} on ${copy.Node}: ${contentText(copy, nowMs)} (kept until ${copy.KeptUntil.slice(0, 10)})`,
+    ),
   ].join('\n');
 }

@@ -3,7 +3,7 @@
 import type { Command } from 'commander';
 import type { Context } from '../../client/command-context.ts';
 import { addExport, addImport } from './volume-archive.ts';
-import { addAssign, addVolumeHints } from './volume-changes.ts';
+import { addAssign, addRemove, addVolumeHints } from './volume-changes.ts';
 import { addInspect, addList } from './volume-list.ts';
 import { addMove } from './volume-move.ts';
 
@@ -16,5 +16,6 @@ export function addVolumeCommands(program: Command, context: Context): void {
   addMove(volume, context);
   addImport(volume, context);
   addExport(volume, context);
+  addRemove(volume, context);
   addVolumeHints(volume);
 }

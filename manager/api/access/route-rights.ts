@@ -34,6 +34,7 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'GET /swarm/volumes': 'view',
   'GET /swarm/volumes/:name': 'view',
   'GET /swarm/volume-warnings': 'view',
+  'DELETE /swarm/volumes/:name': 'deploy',
   'POST /swarm/volumes/:name/assign': 'deploy',
   'POST /swarm/volumes/:name/move': 'deploy',
   'POST /swarm/volumes/:name/cancel': 'deploy',

@@ -14,6 +14,7 @@ import {
 } from '../../../proto/objects/objects.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { registryOf } from '../../../proto/syntax/image-registry.ts';
+import { withoutOldCopySuffix } from '../../../proto/volumes/copy-names.ts';
 import type { Change } from '../change.ts';
 import { networkOfTarget } from '../networks/network-attachment.ts';
 import { withoutNumber } from '../services/config-secret-versions.ts';
@@ -187,10 +188,11 @@ function isOwnVolume(view: View, caller: Caller, spec: ServiceSpec, source: stri
   );
 }
 
-/** The records whose names a mount's source may have in some task. */
+/** The records whose names a mount's source may have in some task, or of which it is an old copy. */
 function recordsOfSource(view: View, spec: ServiceSpec, source: string): Volume[] {
   const named = source.replace(/\{\{\s*\.Service\.Name\s*\}\}/g, spec.Name);
-  if (!named.includes('{{')) return view.find('volume', 'name', named);
+  if (!named.includes('{{'))
+    return [named, withoutOldCopySuffix(named)].flatMap((name) => view.find('volume', 'name', name));
   const parts = named.split(/(\{\{.*?\}\})/).map((part) => {
     if (!part.startsWith('{{')) return part.replace(/\W/g, '\\$&');
     return part.includes('.Task.Slot') ? '\\d+' : '[^_]+';

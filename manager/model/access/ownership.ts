@@ -1,6 +1,8 @@
 /** Which stack an object or a name belongs to, and whether that is one of a user's. */
+
 import type { Caller } from '../../../proto/objects/access.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
+import { withoutOldCopySuffix } from '../../../proto/volumes/copy-names.ts';
 import { withoutNumber } from '../services/config-secret-versions.ts';
 import { type Kind, type ObjectOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
@@ -42,7 +44,7 @@ export function stackOfName(view: View, name: string): string | undefined {
  * of the first service that mounts it.
  */
 export function stackOfVolume(view: View, name: string): string | undefined {
-  const volume = volumeNamed(view, name);
+  const volume = volumeNamed(view, name) ?? volumeNamed(view, withoutOldCopySuffix(name));
   if (volume) return stackOf(view, 'volume', volume);
   const [user] = usersOf(view, name);
   return stackOfName(view, name) ?? (user && stackOf(view, 'service', user.service));

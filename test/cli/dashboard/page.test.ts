@@ -116,8 +116,9 @@ describe('dashboard: the page', function () {
     await volumes.create('postgres', ['shop_db']);
     await volumes.createAmbiguous('queue', 'jobs');
     volumes.markDown('h2');
+    volumes.answerMeasure(() => ({ bytes: 1.5 * 2 ** 30, changedAt: At }));
     await show(page, 'volumes');
-    await rowWith(page, 'shop_db', 'ready', 'h1', 'postgres', '3 h ago');
+    await rowWith(page, 'shop_db', 'ready', 'h1', '1.5 GiB', 'postgres', '3 h ago');
     await rowWith(page, 'shop_uploads', 'node down');
     await rowWith(page, 'jobs', 'needs a choice', 'nodes h1, h2 each have');
     await checkView(page, 'volumes');

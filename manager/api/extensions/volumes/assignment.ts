@@ -1,9 +1,11 @@
 /** Decides what `shoal volume assign` changes: which node's copy is the data of a volume from now on. Pure. */
+
 import { type AssignResponse, userName } from '../../../../proto/api/volumes.ts';
 import type { VolumeId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
-import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
+import type { ClusterNode } from '../../../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../../../proto/options/placement-constraint.ts';
+import { serviceOption } from '../../../../proto/options/service-options.ts';
 import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { stackOfVolume } from '../../../model/access/ownership.ts';
@@ -11,11 +13,13 @@ import type { Change } from '../../../model/change.ts';
 import type { View } from '../../../model/view.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { copyOn, damageOf, mayHoldData, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
+import { withOutcome } from '../../../model/volumes/operations.ts';
+import { presentUsersOf } from '../../../model/volumes/present-users.ts';
 import { newVolume, nextGeneration } from '../../../model/volumes/records.ts';
-import { followersOf, namesPlacedWith } from '../../../model/volumes/users.ts';
+import { followersOf, namesPlacedWith, usersOf } from '../../../model/volumes/users.ts';
 import { SpeculativeView } from '../../../store/speculative-view.ts';
 import { requireNoOperation } from './volume-lookup.ts';
-import { copiesOf, listedUsers, reportsVolumes } from './volume-responses.ts';
+import { copiesOf, reportsVolumes } from './volume-responses.ts';
 
 /** The engine's rule for the names of local volumes. */
 const validName = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$/;
@@ -33,6 +37,7 @@ export interface Assignment {
 export function assignmentChanges(view: View, assignment: Assignment): Change[] {
   const { name, node, newId, now } = assignment;
   const volume = volumeNamed(view, name);
+  checkUsers(view, name);
   if (!volume) checkNewName(view, name);
   // No operation can end without the volume's node.
   else if (view.get('node', volume.NodeID)) requireNoOperation(volume);
@@ -42,7 +47,22 @@ export function assignmentChanges(view: View, assignment: Assignment): Change[] 
       { op: 'create', kind: 'volume', object: newVolume(newId, name, stackOfVolume(view, name), node) },
     ];
   if (volume.NodeID === node.ID && !damageOf(view, volume)) return [];
-  return [{ op: 'update', kind: 'volume', object: nextGeneration(withoutOperation(volume, now), node) }];
+  const idle = withOutcome(volume, now, 'its node was removed, and the volume was assigned to another node');
+  return [{ op: 'update', kind: 'volume', object: nextGeneration(idle, node) }];
+}
+
+/** The leader would remove the record at once. */
+function checkUsers(view: View, name: string): void {
+  const users = usersOf(view, name);
+  if (
+    users.length === 0 ||
+    users.some(({ service }) => serviceOption(service.Spec.Labels, 'volume.sticky') !== false)
+  )
+    return;
+  throw new ShoalError(
+    'failed-precondition',
+    `volume ${name} can't be assigned to a node, because all services that mount it have the label shoal.volume.sticky=false. Remove that label first`,
+  );
 }
 
 /** Throws unless a record may be created for the name. */
@@ -80,13 +100,6 @@ function checkCopy(view: View, { name, node, isEmpty }: Assignment): void {
     'add --empty to start without data there',
   ];
   refuse(`node ${host} has no copy of volume ${name}: ${ways.join(', or ')}`);
-}
-
-function withoutOperation({ Operation, ...volume }: Volume, now: number): Volume {
-  if (!Operation) return volume;
-  const { ID, Kind } = Operation;
-  const reason = 'its node was removed, and the volume was assigned to another node';
-  return { ...volume, Outcome: { ID, Kind, EndedAt: new Date(now).toISOString(), Error: reason } };
 }
 
 /** What the user is told about `changes`, which have not been applied to `view`. */
@@ -129,8 +142,9 @@ function nodeWarnings({ name, node, isEmpty }: Assignment): string[] {
 }
 
 function constraintWarnings(view: View, { name, node }: Assignment): string[] {
-  return followersOf(view, name)
-    .filter(({ service }) => listedUsers(view, name).some(({ ServiceID }) => ServiceID === service.ID))
+  const bound = new Set(followersOf(view, name).map(({ service }) => service.ID));
+  return presentUsersOf(view, name)
+    .filter(({ service }) => bound.has(service.ID))
     .filter(
       ({ service }) =>
         !matchesConstraints(parseConstraints(service.Spec.TaskTemplate.Placement?.Constraints), node),

@@ -1,4 +1,5 @@
-/** Finds the volume that a request names. Pure. Beginnings of ids are not accepted, because they could be new names. */
+/** Finds the volume that a request names. Beginnings of ids are not accepted, because they could be new names. */
+import type { Request } from 'express';
 import { asId, type VolumeId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { Volume } from '../../../../proto/objects/objects.ts';
@@ -6,6 +7,9 @@ import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import type { View } from '../../../model/view.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { nodesWithData } from '../../../model/volumes/copies.ts';
+import { filteredStore } from '../../access/filtered-store.ts';
+import type { ManagedCluster } from '../../api-host.ts';
+import { scopeOf } from '../../http/request.ts';
 
 /** The name of the record with the id `input`; else `input`. */
 export function volumeNameOf(view: View, input: string): string {
@@ -31,4 +35,9 @@ export function requireNoOperation({ Spec, Operation }: Volume): void {
     'conflict',
     `volume ${Spec.Name} is ${Operation.Description}; try again when that has ended (\`shoal volume inspect ${Spec.Name}\`)`,
   );
+}
+
+/** A request that changes something decides with all objects, but its messages must not name those of other stacks. */
+export function visibleStore({ store }: ManagedCluster, request: Request): View {
+  return filteredStore(store, scopeOf(request).caller, 'reading');
 }

@@ -3,6 +3,7 @@
 import type {
   InspectedVolume,
   ListedCopy,
+  ListedOldCopy,
   ListedVolume,
   ListedVolumeUser,
   VolumeState,
@@ -11,12 +12,14 @@ import { nodeName } from '../../../../proto/objects/node.ts';
 import { type ClusterNode, stackLabel, type Volume } from '../../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../../proto/options/agent-capabilities.ts';
 import { isSlotPin, volumeMountsOf } from '../../../../proto/options/volume-mounts.ts';
+import { oldCopyKeptMs, oldCopyName, timeOfOldCopy } from '../../../../proto/volumes/copy-names.ts';
 import { stackOfVolume } from '../../../model/access/ownership.ts';
 import type { View } from '../../../model/view.ts';
 import { claimsOfTask, volumeNamed } from '../../../model/volumes/claims.ts';
 import { copyOn, damageOf, mayHoldData, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
 import { candidatesFor } from '../../../model/volumes/location.ts';
-import { followersOf, namesPlacedWith, usersOf, type VolumeUser } from '../../../model/volumes/users.ts';
+import { presentUsersOf } from '../../../model/volumes/present-users.ts';
+import { followersOf, namesPlacedWith } from '../../../model/volumes/users.ts';
 
 /** The recorded volumes, and the names that wait for a choice. */
 export function listedVolumes(view: View): ListedVolume[] {
@@ -49,7 +52,11 @@ export function inspectedVolume(view: View, name: string): InspectedVolume | und
   const volume = volumeNamed(view, name);
   const Copies = copiesOf(view, name);
   if (!volume && Copies.length === 0) return undefined;
-  const details = { PlacedWith: namesPlacedWith(view, name).slice(1), Copies };
+  const details = {
+    PlacedWith: namesPlacedWith(view, name).slice(1),
+    Copies,
+    OldCopies: oldCopiesOf(view, name),
+  };
   if (volume) return { ...listedVolume(view, volume), ...details };
   if (ambiguousNames(view).includes(name)) return { ...ambiguousVolume(view, name), ...details };
   return { ...withoutRecord(view, name), State: 'unrecorded', ...details };
@@ -64,11 +71,7 @@ function stateOf(view: View, volume: Volume): Pick<ListedVolume, 'State' | 'Prob
   });
   if (!node) {
     const message = `it is on node ${owner}, which is not in the cluster`;
-    return failing(
-      'node-removed',
-      message,
-      ...(isSlotPin(name) ? [] : ['join that machine to the cluster']),
-    );
+    return failing('node-removed', message, ...(isSlotPin(name) ? [] : ['join that machine to the cluster']));
   }
   if (volume.Operation) return { State: 'busy' };
   if (node.Status.State === 'down')
@@ -132,29 +135,15 @@ function withoutRecord(view: View, Name: string): Omit<ListedVolume, 'State'> {
   return { ID: '', Name, Stack, NodeID: '', Node: '', Generation: 0, Users: listedUsers(view, Name) };
 }
 
-/** The services that mount the name now. The volume of a slot that was scaled away has no user. */
 export function listedUsers(view: View, name: string): ListedVolumeUser[] {
   const bound = new Set(followersOf(view, name).map(({ service }) => service.ID));
-  return usersOf(view, name)
-    .filter((user) => hasSlot(view, user) && (bound.has(user.service.ID) || !isSlotPin(name)))
-    .map(({ service, slot, isWritable }) => ({
-      ServiceID: service.ID,
-      Service: service.Spec.Name,
-      ...(slot === undefined ? {} : { Slot: slot }),
-      IsWritable: isWritable,
-      IsBound: bound.has(service.ID),
-    }));
-}
-
-/** Whether the service has the slot, or is about to create it. */
-function hasSlot(view: View, { service, slot }: VolumeUser): boolean {
-  const replicas = service.Spec.Mode.Replicated?.Replicas;
-  if (slot === undefined || replicas === undefined) return true;
-  const tasks = view.find('task', 'service', service.ID);
-  const slots = new Set(
-    tasks.filter(({ DesiredState }) => DesiredState !== 'remove').map(({ Slot }) => Slot),
-  );
-  return slots.has(slot) || (slots.size < replicas && slot <= replicas);
+  return presentUsersOf(view, name).map(({ service, slot, isWritable }) => ({
+    ServiceID: service.ID,
+    Service: service.Spec.Name,
+    ...(slot === undefined ? {} : { Slot: slot }),
+    IsWritable: isWritable,
+    IsBound: bound.has(service.ID),
+  }));
 }
 
 /** The volumes of the name on all nodes. The owner's is also listed when that node reports none of its volumes. */
@@ -164,16 +153,30 @@ export function copiesOf(view: View, name: string): ListedCopy[] {
   const owner = view.get('node', volume?.NodeID);
   const isUnreported = owner && !reportsVolumes(owner) && !copyOn(owner, name) && !isSlotPin(name);
   return [...nodes, ...(isUnreported ? [owner] : [])]
-    .map((node) => ({
-      NodeID: node.ID,
-      Node: nodeName(node),
-      IsNodeDown: node.Status.State === 'down',
-      Status: statusOf(view, node, name),
-    }))
+    .map((node) => ({ ...placeOf(node), Status: statusOf(view, node, name) }))
     .sort(
       (a, b) =>
         Number(b.Status === 'current') - Number(a.Status === 'current') || a.Node.localeCompare(b.Node),
     );
+}
+
+/** The newest first. */
+export function oldCopiesOf(view: View, name: string): ListedOldCopy[] {
+  return view
+    .list('node')
+    .flatMap((node) =>
+      (node.Volumes ?? []).flatMap(({ Name }): ListedOldCopy[] => {
+        const timeMs = timeOfOldCopy(Name);
+        if (timeMs === undefined || Name !== oldCopyName(name, timeMs)) return [];
+        const KeptUntil = new Date(timeMs + oldCopyKeptMs).toISOString();
+        return [{ ...placeOf(node), Status: 'outdated', Name, KeptUntil }];
+      }),
+    )
+    .sort((a, b) => b.KeptUntil.localeCompare(a.KeptUntil));
+}
+
+function placeOf(node: ClusterNode): Pick<ListedCopy, 'NodeID' | 'Node' | 'IsNodeDown'> {
+  return { NodeID: node.ID, Node: nodeName(node), IsNodeDown: node.Status.State === 'down' };
 }
 
 /** Stock engines and older agents don't. */

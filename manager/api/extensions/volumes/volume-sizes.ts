@@ -1,8 +1,10 @@
 /** Asks nodes for the sizes of their volumes. A node that is down, too old or too slow only leaves sizes unknown. */
+
 import type { VolumeSize } from '../../../../proto/api/volumes.ts';
 import { asId, type NodeId } from '../../../../proto/objects/ids.ts';
 import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
 import { groupBy } from '../../../../proto/runtime/grouping.ts';
+import { type Clock, within } from '../../../../proto/runtime/runtime.ts';
 import type { ManagedCluster } from '../../api-host.ts';
 import { reportsVolumes } from './volume-responses.ts';
 
@@ -15,6 +17,7 @@ const requestsPerNode = 4;
 /** `rows` with the size of the volume that `nameOf` names on each row's node. */
 export async function withSizes<T extends VolumeSize & { readonly NodeID: string }>(
   { store, volumeHosts }: ManagedCluster,
+  clock: Clock,
   rows: readonly T[],
   nameOf: (row: T) => string,
   timeoutMs: number,
@@ -29,12 +32,18 @@ export async function withSizes<T extends VolumeSize & { readonly NodeID: string
   const measured = new Map<T, T>();
   const measure = async (batch: readonly T[]): Promise<void> => {
     const nodeId = asId<NodeId>(batch[0]!.NodeID);
-    const { sizes } = await volumeHosts.request(nodeId, 'measure', { names: batch.map(nameOf) }, { timeoutMs });
+    const { sizes } = await volumeHosts.request(
+      nodeId,
+      'measure',
+      { names: batch.map(nameOf) },
+      { timeoutMs },
+    );
     for (const row of batch) {
       const size = sizes.find(({ name }) => name === nameOf(row));
       if (size) measured.set(row, { ...row, Size: size.bytes, ChangedAt: size.changedAt });
     }
   };
-  await Promise.allSettled(batches.map(measure));
+  // A request's own limit does not cover the wait for a node's stream or for the leader.
+  await within(clock, timeoutMs, Promise.allSettled(batches.map(measure)));
   return rows.map((row) => measured.get(row) ?? row);
 }

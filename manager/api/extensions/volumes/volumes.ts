@@ -3,12 +3,9 @@
  * types of proto/api/volumes.ts, and changes of records. Each operation has a router of its own in this folder.
  */
 
-import { copiesLimitMs, listLimitMs, withSizes } from './volume-sizes.ts';
-import { type Request, Router } from 'express';
+import { Router } from 'express';
 import { type AssignRequest, type ListedVolume, volumeStates } from '../../../../proto/api/volumes.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
-import type { View } from '../../../model/view.ts';
-import { filteredStore } from '../../access/filtered-store.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import {
   checkFilters,
@@ -20,15 +17,22 @@ import {
   wordsOf,
 } from '../../http/filters.ts';
 import { lookupNode } from '../../http/lookup.ts';
-import { commit, idMaker, jsonBody, managedCluster, pathOf, scopeOf, strictFlag } from '../../http/request.ts';
+import { commit, idMaker, jsonBody, managedCluster, pathOf, strictFlag } from '../../http/request.ts';
 import { streamList } from '../../http/response-stream.ts';
 import { mountWarnings } from '../../validation/mount-warnings.ts';
 import { type Assignment, assignmentChanges, assignmentResponse } from './assignment.ts';
 import { moveRoutes } from './moves.ts';
-import { volumeNameOf } from './volume-lookup.ts';
+import { removalRoutes } from './removal.ts';
+import { visibleStore, volumeNameOf } from './volume-lookup.ts';
 import { inspectedVolume, listedVolumes } from './volume-responses.ts';
+import { copiesLimitMs, listLimitMs, withSizes } from './volume-sizes.ts';
 
-const routers: readonly ((host: ApiHost) => Router)[] = [readingRoutes, assignRoutes, moveRoutes];
+const routers: readonly ((host: ApiHost) => Router)[] = [
+  readingRoutes,
+  assignRoutes,
+  removalRoutes,
+  moveRoutes,
+];
 
 export function volumeRoutes(host: ApiHost): Router {
   return Router().use(routers.map((routes) => routes(host)));
@@ -41,7 +45,10 @@ function readingRoutes(host: ApiHost): Router {
     const cluster = await managedCluster(host, request);
     const volumes = listedVolumes(cluster.store).filter(volumeFilter(cluster, filters));
     const hasSizes = strictFlag(request, 'size');
-    await streamList(response, hasSizes ? await withSizes(cluster, volumes, ({ Name }) => Name, listLimitMs) : volumes);
+    await streamList(
+      response,
+      hasSizes ? await withSizes(cluster, host.clock, volumes, ({ Name }) => Name, listLimitMs) : volumes,
+    );
   });
   routes.get('/swarm/volumes/:name', async (request, response) => {
     const cluster = await managedCluster(host, request);
@@ -49,9 +56,12 @@ function readingRoutes(host: ApiHost): Router {
     const volume = inspectedVolume(cluster.store, name);
     if (!volume) throw new ShoalError('not-found', `volume ${name} not found`);
     if (!strictFlag(request, 'size')) return void response.json(volume);
-    const Copies = await withSizes(cluster, volume.Copies, () => name, copiesLimitMs);
+    const [Copies, OldCopies] = await Promise.all([
+      withSizes(cluster, host.clock, volume.Copies, () => name, copiesLimitMs),
+      withSizes(cluster, host.clock, volume.OldCopies, ({ Name }) => Name, copiesLimitMs),
+    ]);
     const { Size, ChangedAt } = Copies.find(({ Status }) => Status === 'current') ?? {};
-    response.json({ ...volume, Size, ChangedAt, Copies });
+    response.json({ ...volume, Size, ChangedAt, Copies, OldCopies });
   });
   routes.get('/swarm/volume-warnings', async (request, response) => {
     const { store } = await managedCluster(host, request);
@@ -78,14 +88,9 @@ function assignRoutes(host: ApiHost): Router {
     const changes = assignmentChanges(store, assignment);
     const answer = assignmentResponse(visibleStore(cluster, request), assignment, changes);
     if (changes.length > 0) await commit(cluster, changes);
-    const GivenUp = await withSizes(cluster, answer.GivenUp, () => answer.Name, copiesLimitMs);
+    const GivenUp = await withSizes(cluster, host.clock, answer.GivenUp, () => answer.Name, copiesLimitMs);
     response.json({ ...answer, GivenUp });
   });
-}
-
-/** A request that changes something decides with all objects, but its messages must not name those of other stacks. */
-function visibleStore({ store }: ManagedCluster, request: Request): View {
-  return filteredStore(store, scopeOf(request).caller, 'reading');
 }
 
 function readAssignRequest(body: unknown): AssignRequest {

@@ -36,11 +36,15 @@ describe('access: volumes', () => {
   it("another stack's volumes are hidden, and their refusal is that of a name that does not exist", async () => {
     assert.deepEqual(await names(shop), ['shop_data']);
     const refusals = ['bank_data', 'bank_jobs', 'bank_none'].map(async (name) => {
-      const answers = [await shop.get(`/swarm/volumes/${name}`), await assign(shop, name)];
+      const answers = [
+        await shop.get(`/swarm/volumes/${name}`),
+        await assign(shop, name),
+        await shop.delete(`/swarm/volumes/${name}`),
+      ];
       return answers.map(({ status, text }) => `${status} ${text.replace(name, 'NAME')}`).join();
     });
     const [first, ...others] = await Promise.all(refusals);
-    assert.match(first!, /^403 .*,403 /s);
+    assert.match(first!, /^403 .*,403 .*,403 /s);
     assert.deepEqual(others, [first, first]);
     assert.equal((await shop.get(`/swarm/volumes/${cluster.volume('bank_data').ID}`)).status, 403);
   });
@@ -51,6 +55,7 @@ describe('access: volumes', () => {
       Constraints: ['node.hostname==h1'],
     });
     assert.doesNotMatch((await succeeds(shop.get('/swarm/volumes/shop_data'))).text, /bank/);
+    assert.match((await shop.delete('/swarm/volumes/shop_data')).text, /in use by shop_web\./);
     assert.doesNotMatch((await succeeds(assign(shop, 'shop_data'))).text, /bank/);
   });
 
@@ -63,7 +68,12 @@ describe('access: volumes', () => {
 
   it("refuses to mount another stack's recorded volume, also when its name suggests the own stack", async () => {
     for (const name of ['shop_old', 'shop_part-2', 'shop_new']) cluster.record(name, 'h2', 'bank');
-    for (const source of ['shop_old', 'shop_part-{{.Task.Slot}}', '{{.Service.Name}}'])
+    for (const source of [
+      'shop_old',
+      'shop_old.old-20260101-000000',
+      'shop_part-{{.Task.Slot}}',
+      '{{.Service.Name}}',
+    ])
       assert.match((await mount(shop, source)).json.message, /from outside of its stack/, source);
     await succeeds(mount(shop, 'shop_other-{{.Task.Slot}}'));
   });

@@ -1,9 +1,11 @@
 /** Puts nodes with volumes, records and services into the store of a TestApi. No leader runs there. */
+import assert from 'node:assert/strict';
 import { volumeNamed } from '../../../../../manager/model/volumes/claims.ts';
 import { newVolume } from '../../../../../manager/model/volumes/records.ts';
-import { newId } from '../../../../../proto/objects/ids.ts';
+import { type NodeId, newId } from '../../../../../proto/objects/ids.ts';
 import type { ClusterNode, Volume, VolumeCopy } from '../../../../../proto/objects/objects.ts';
 import { capabilitiesLabel } from '../../../../../proto/options/agent-capabilities.ts';
+import { ShoalError } from '../../../../../proto/runtime/errors.ts';
 import { succeeds } from '../../access/two-stacks.ts';
 import { type Answer, type TestApi, type TestHost, testNode, testTask } from '../../host.ts';
 
@@ -33,6 +35,7 @@ export class TestVolumes {
       object.Description.Engine.Labels[capabilitiesLabel] = 'volumes';
       this.host.apply([{ op: 'create', kind: 'node', object }]);
     }
+    this.answerMeasure(() => undefined);
   }
 
   node(name: string): ClusterNode {
@@ -72,6 +75,22 @@ export class TestVolumes {
     if (name.startsWith('slot:') || node === 'm1') return;
     this.report(node, name, { Marker: { ID: object.ID, Generation: 1 } });
     this.changeVolume(name, { Seen: 'marker' });
+  }
+
+  /** Nodes answer `measure` with the result of `sizeOn`, or fail without one. Returns the list of their requests. */
+  answerMeasure(sizeOn: (node: string) => { bytes: number; changedAt: string } | undefined): string[] {
+    const asked: string[] = [];
+    const membership = this.host.membership();
+    assert(membership.kind === 'manager');
+    const request = async (id: NodeId, _kind: 'measure', { names }: { names: string[] }) => {
+      const node = this.host.store.get('node', id)!.Description.Hostname;
+      asked.push(`${node} ${names}`);
+      const size = sizeOn(node);
+      if (!size) throw new ShoalError('timeout', `node ${node} did not answer`);
+      return { sizes: names.map((name) => ({ name, ...size })) };
+    };
+    Object.assign(membership.cluster.volumeHosts, { request });
+    return asked;
   }
 
   create(name: string, volumes: readonly string[], more: object = {}): Promise<Answer> {

@@ -28,7 +28,11 @@ describe('API: volumes', () => {
       ['reserved', () => cluster.changeVolume('data', { IsReserved: true }), undefined],
       ['busy', () => cluster.changeVolume('data', { Operation: moving }), undefined],
       ['node-down', () => cluster.markDown('h1'), /h1, which is down.*start h1.*assign data NODE --empty/],
-      ['node-removed', () => cluster.removeNode('h1'), /h1, which is not in the cluster.*restore data --node NODE/],
+      [
+        'node-removed',
+        () => cluster.removeNode('h1'),
+        /h1, which is not in the cluster.*restore data --node NODE/,
+      ],
       ['missing', () => cluster.report('h1', 'data', 'none'), /h1 no longer has it/],
       ['replaced', () => cluster.report('h1', 'data'), /created again.*shoal volume assign data h1"/],
     ];
@@ -102,6 +106,110 @@ describe('API: volumes', () => {
     });
   });
 
+  describe('sizes', () => {
+    const changedAt = '2025-12-31T00:00:00.000Z';
+
+    it('asks only nodes that are up and report volumes, and only when sizes are wanted', async () => {
+      const asked = cluster.answerMeasure((node) => (node === 'h1' ? { bytes: 7, changedAt } : undefined));
+      for (const [name, node] of [
+        ['a1', 'h2'],
+        ['a2', 'h3'],
+        ['a3', 'm1'],
+        ['slot:a.1', 'h1'],
+      ])
+        cluster.record(name!, node!);
+      cluster.markDown('h3');
+      await list();
+      await inspect('data');
+      assert.deepEqual(asked, []);
+      const { json } = await succeeds(cluster.api.get('/swarm/volumes?size=true'));
+      assert.deepEqual(asked, ['h1 data', 'h2 a1']);
+      const none = undefined;
+      assert.deepEqual(
+        json.map(({ Size }: ListedVolume) => Size),
+        [7, none, none, none, none],
+      );
+    });
+
+    it('answers without sizes when a node is silent', async () => {
+      const membership = cluster.host.membership();
+      assert(membership.kind === 'manager');
+      Object.assign(membership.cluster.volumeHosts, { request: () => new Promise(() => {}) });
+      const timer = setInterval(() => cluster.host.clock.fire(), 10);
+      const { json } = await succeeds(cluster.api.get('/swarm/volumes?size=true')).finally(() =>
+        clearInterval(timer),
+      );
+      assert.deepEqual([json[0].Name, json[0].Size], ['data', undefined]);
+    });
+
+    it('measures each of many volumes once, in a few requests', async () => {
+      const asked = cluster.answerMeasure(() => ({ bytes: 7, changedAt }));
+      for (let at = 1; at < 10; at++) cluster.record(`v${at}`, 'h1');
+      const { json } = await succeeds(cluster.api.get('/swarm/volumes?size=true'));
+      assert.deepEqual(
+        json.map(({ Size }: ListedVolume) => Size),
+        Array(10).fill(7),
+      );
+      assert.deepEqual(asked, ['h1 data,v4,v8', 'h1 v1,v5,v9', 'h1 v2,v6', 'h1 v3,v7']);
+    });
+  });
+
+  describe('remove', () => {
+    beforeEach(() => cluster.record('old', 'h2'));
+    const remove = (name: string, force = false) =>
+      cluster.api.delete(`/swarm/volumes/${name}?force=${force}`);
+
+    it('refuses a volume that a service mounts or that has an operation, also with force', async () => {
+      cluster.changeVolume('old', { Operation: moving });
+      for (const node of ['h1', 'h2']) cluster.markDown(node);
+      assert.match((await remove('data', true)).json.message, /volume data is in use by db\./);
+      assert.match((await remove('old', true)).json.message, /volume old is being moved/);
+      assert.equal((await list()).length, 2);
+    });
+
+    const obstacles: [string, () => void][] = [
+      ['is down', () => cluster.markDown('h2')],
+      ['is not in the cluster', () => cluster.removeNode('h2')],
+      ['is a stock engine', () => cluster.changeVolume('old', { NodeID: cluster.node('m1').ID })],
+    ];
+    for (const [obstacle, cause] of obstacles) {
+      it(`forgets a volume whose node ${obstacle} only with force, and says where data stays`, async () => {
+        cause();
+        cluster.report('h3', 'old');
+        assert.match((await remove('old')).json.message, new RegExp(`${obstacle}.*--force`));
+        const { Warnings } = (await succeeds(remove('old', true))).json;
+        assert.match(
+          Warnings.join('\n'),
+          /^the data of volume old stays on node (h2|m1).*\na copy .* stays on node h3/s,
+        );
+        assert.equal(cluster.volume('old'), undefined);
+      });
+    }
+
+    it('frees a pinned slot that was scaled away, but not one that runs', async () => {
+      await cluster.create('cache', [], { Labels: { 'shoal.volume.sticky': 'true' } });
+      for (const slot of [1, 2]) cluster.record(`slot:cache.${slot}`, 'm1');
+      assert.match((await remove('slot:cache.1')).json.message, /in use by cache\.1.*shoal volume assign/);
+      assert.deepEqual((await succeeds(remove('slot:cache.2'))).json.Warnings, []);
+    });
+
+    it('gives up on a task of a removed service that does not stop', async () => {
+      const { ID } = (await cluster.create('last', ['old'])).json;
+      const object = testTask(cluster.host, ID, { NodeID: cluster.node('h2').ID });
+      cluster.host.apply([{ op: 'create', kind: 'task', object }]);
+      await succeeds(cluster.api.delete('/services/last'));
+      const timer = setInterval(() => cluster.host.clock.fire(), 10);
+      const { json } = await remove('old').finally(() => clearInterval(timer));
+      assert.match(json.message, new RegExp(`in use by task ${object.ID} on node h2`));
+      assert.equal(cluster.volume('old').Operation, undefined);
+    });
+
+    it('points to the engine for a name without a record', async () => {
+      cluster.report('h3', 'plain');
+      assert.match((await remove('plain')).json.message, /not found .* on the engine of h3/);
+    });
+  });
+
   describe('assign', () => {
     const owner = (name = 'data') => `${cluster.volume(name).Hostname} ${cluster.volume(name).Generation}`;
 
@@ -159,6 +267,11 @@ describe('API: volumes', () => {
         assert.equal(cluster.host.store.index, index);
       });
     }
+
+    it('refuses a volume whose services have all declined to stay with it', async () => {
+      await cluster.create('cache', ['tmp'], { Labels: { 'shoal.volume.sticky': 'false' } });
+      assert.match((await assign('tmp', 'h2', true)).json.message, /shoal\.volume\.sticky=false/);
+    });
 
     it('rejects a body with a missing, wrong or unknown field', async () => {
       for (const body of [null, {}, { Node: 'h2', Empty: 'yes' }, { Node: 'h2', empty: true }])

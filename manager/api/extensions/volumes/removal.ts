@@ -1,0 +1,148 @@
+/**
+ * DELETE /swarm/volumes/NAME. The leader removes the data and then the record, in an operation during which no task
+ * starts on the volume. A service that is deployed meanwhile either prevents the removal or gets a new volume.
+ */
+
+import { Router } from 'express';
+import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
+import { type RemoveResponse, userName } from '../../../../proto/api/volumes.ts';
+import { nodeName } from '../../../../proto/objects/node.ts';
+import type { Volume, VolumeOperation } from '../../../../proto/objects/objects.ts';
+import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
+import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { type Clock, within } from '../../../../proto/runtime/runtime.ts';
+import type { View } from '../../../model/view.ts';
+import { nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
+import { withOperation } from '../../../model/volumes/operations.ts';
+import { presentUsersOf } from '../../../model/volumes/present-users.ts';
+import { liveTasksOf } from '../../../model/volumes/users.ts';
+import type { ApiHost, ApiStore, ManagedCluster } from '../../api-host.ts';
+import { idMaker, managedCluster, pathOf, strictFlag } from '../../http/request.ts';
+import { lookupVolume, requireNoOperation, visibleStore } from './volume-lookup.ts';
+import { listedUsers, oldCopiesOf, reportsVolumes } from './volume-responses.ts';
+
+/** Longer than the default stop grace period, so that `stack rm` can be followed by `volume rm` at once. */
+const stopWaitMs = 20_000;
+const removalWaitMs = 300_000;
+
+export function removalRoutes(host: ApiHost): Router {
+  return Router().delete('/swarm/volumes/:name', async (request, response) => {
+    const isForced = strictFlag(request, 'force');
+    const cluster = await managedCluster(host, request);
+    const { store } = cluster;
+    const unused = () =>
+      requireUnused(store, visibleStore(cluster, request), lookupVolume(store, pathOf(request, 'name')));
+    const volume = unused();
+    // Tasks on a node that is down never end.
+    const isSettled = () =>
+      obstacleOf(store, volume) !== undefined || liveTasksOf(store, volume).length === 0;
+    if (!isSlotPin(volume.Spec.Name)) await until(store, host.clock, stopWaitMs, isSettled);
+    response.json(await retryOnConflict(() => remove(host, cluster, unused(), isForced)));
+  });
+}
+
+/** Throws 'in-use' or 'conflict'. The message names only the services in `visible`. */
+function requireUnused(view: View, visible: View, volume: Volume): Volume {
+  const { Name } = volume.Spec;
+  if (presentUsersOf(view, Name).length > 0) {
+    const users = listedUsers(visible, Name).map(userName).join(', ') || 'a service of another stack';
+    const remedy = isSlotPin(Name)
+      ? `To choose another node, run \`shoal volume assign ${Name} NODE\``
+      : 'Remove the services or their mounts first';
+    throw new ShoalError('in-use', `volume ${Name} is in use by ${users}. ${remedy}`);
+  }
+  // No operation can end without the volume's node.
+  if (view.get('node', volume.NodeID)) requireNoOperation(volume);
+  return volume;
+}
+
+/** Why the owner can't remove the data. */
+function obstacleOf(view: View, { NodeID }: Volume): string | undefined {
+  const node = view.get('node', NodeID);
+  if (!node) return 'is not in the cluster';
+  if (node.Status.State === 'down') return 'is down';
+  return reportsVolumes(node) ? undefined : 'is a stock engine or runs an older shoald';
+}
+
+async function remove(
+  host: ApiHost,
+  cluster: ManagedCluster,
+  volume: Volume,
+  isForced: boolean,
+): Promise<RemoveResponse> {
+  const { store } = cluster;
+  const [name, owner] = [volume.Spec.Name, ownerName(store, volume)];
+  const obstacle = isSlotPin(name) ? undefined : obstacleOf(store, volume);
+  if (obstacle && !isForced) {
+    throw new ShoalError(
+      'failed-precondition',
+      `the data of volume ${name} can't be removed, because its node ${owner} ${obstacle}. With --force, the cluster forgets the volume and the data stays there`,
+    );
+  }
+  if (obstacle || isSlotPin(name)) {
+    // The update is refused when the record has changed since it was checked.
+    await cluster.propose([
+      { op: 'update', kind: 'volume', object: volume },
+      { op: 'remove', kind: 'volume', id: volume.ID },
+    ]);
+  } else await removeWithData(host, cluster, volume);
+  const others = nodesWithData(store, name)
+    .filter(({ ID }) => ID !== volume.NodeID)
+    .map(nodeName);
+  const holders = [...(obstacle ? [owner] : []), ...others.sort()];
+  const Warnings = holders.map(
+    (node) =>
+      `${node === owner ? 'the data' : 'a copy'} of volume ${name} stays on node ${node}, and a service that mounts this name later may use it. To delete it, run \`docker volume rm ${name}\` there`,
+  );
+  const old = oldCopiesOf(store, name).map(
+    ({ Name, Node, KeptUntil }) =>
+      `the old copy ${Name} stays on node ${Node} until ${KeptUntil.slice(0, 10)}`,
+  );
+  return { Warnings: [...Warnings, ...old] };
+}
+
+async function removeWithData(host: ApiHost, cluster: ManagedCluster, volume: Volume): Promise<void> {
+  const { store } = cluster;
+  const { Name } = volume.Spec;
+  const [task] = liveTasksOf(store, volume);
+  if (task) {
+    throw new ShoalError(
+      'in-use',
+      `volume ${Name} is in use by task ${task.ID} on node ${ownerName(store, volume)}, which has not stopped yet. Try again when it has`,
+    );
+  }
+  const Operation: VolumeOperation = {
+    ID: idMaker(host)(),
+    Kind: 'remove',
+    StartedAt: new Date(host.clock.now()).toISOString(),
+    Description: 'being removed',
+    StopsUsers: true,
+  };
+  await cluster.propose(withOperation([volume], Operation));
+  const present = () => store.get('volume', volume.ID);
+  await until(store, host.clock, removalWaitMs, () => present()?.Operation?.ID !== Operation.ID);
+  const left = present();
+  if (!left) return;
+  if (left.Operation?.ID === Operation.ID)
+    throw new ShoalError(
+      'timeout',
+      `volume ${Name} is still being removed; \`shoal volume ls\` shows when that has ended`,
+    );
+  throw new ShoalError('failed-precondition', `volume ${Name} was not removed: ${left.Outcome?.Error}`);
+}
+
+/** Resolves when `condition` holds after a commit, or when the time is over. */
+async function until(
+  store: ApiStore,
+  clock: Clock,
+  limitMs: number,
+  condition: () => boolean,
+): Promise<void> {
+  if (condition()) return;
+  let stop = () => {};
+  const met = new Promise<void>((resolve) => {
+    stop = store.onCommit(() => condition() && resolve());
+  });
+  await within(clock, limitMs, met);
+  stop();
+}

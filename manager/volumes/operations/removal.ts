@@ -1,0 +1,18 @@
+/** Removes a volume: the data on its owner, and then the record. No task starts on the volume meanwhile. */
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { presentUsersOf } from '../../model/volumes/present-users.ts';
+import { liveTasksOf } from '../../model/volumes/users.ts';
+import type { OperationRun } from './operation-run.ts';
+
+export async function runRemoval(run: OperationRun): Promise<void> {
+  await run.update({ IsCommitted: true }, (volume) => {
+    // The API has checked this too, but a service may have been deployed before the operation was stored.
+    const isUsed =
+      presentUsersOf(run.view, volume.Spec.Name).length > 0 || liveTasksOf(run.view, volume).length > 0;
+    if (isUsed && !volume.Operation?.IsCommitted)
+      throw new ShoalError('in-use', 'a service that mounts it was deployed in the meantime');
+    return volume;
+  });
+  for (const { NodeID, Spec } of run.volumes()) await run.request(NodeID, 'remove', { name: Spec.Name });
+  await run.end({ change: () => undefined });
+}

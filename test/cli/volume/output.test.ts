@@ -1,0 +1,123 @@
+/** What commands print about volumes, in states that are set in the store. */
+import assert from 'node:assert/strict';
+import { TestVolumes } from '../../manager/api/extensions/volumes/test-volumes.ts';
+import { TestApi } from '../../manager/api/host.ts';
+import { runProgram } from '../clusters/daemon.ts';
+
+describe('output about volumes', function () {
+  this.timeout(60_000);
+  let cluster: TestVolumes;
+  const shoal = (...words: string[]) =>
+    runProgram('shoal', ['-H', `unix://${cluster.api.socketPath}`, ...words]);
+  const hoursAgo = (hours: number) => new Date(Date.now() - hours * 3_600_000).toISOString();
+
+  before(async () => {
+    cluster = new TestVolumes(await TestApi.start());
+    cluster.record('data', 'h1');
+    cluster.changeVolume('data', { Backup: { LastSuccess: { At: hoursAgo(3), Snapshot: 'a1', Bytes: 1 } } });
+    cluster.record('logs', 'h3');
+    cluster.markDown('h3');
+    await cluster.create('db', ['data']);
+    await cluster.create('agent', ['state'], { Mode: { Global: {} } });
+    await cluster.createAmbiguous('queue', 'jobs');
+    cluster.answerMeasure((node) => ({
+      bytes: node === 'h1' ? 2 ** 30 : 4096,
+      changedAt: hoursAgo(node === 'h1' ? 2 : 72),
+    }));
+  });
+  after(() => cluster.api.close());
+
+  it('ls has a row for each volume, and warns of those that tasks cannot use', async () => {
+    const { stdout, stderr } = await shoal('volume', 'ls');
+    assert.deepEqual(stdout.trimEnd().split('\n'), [
+      'NAME   NODE   SIZE   USERS   LAST BACKUP   STATE',
+      'data   h1     1GiB   db      3 hours ago   ready',
+      'jobs          N/A    queue   never         needs a choice',
+      'logs   h3     N/A            never         node down',
+    ]);
+    assert.match(
+      stderr,
+      /^Warning: volume jobs: nodes h1, h2 each.*\nWarning: volume logs: it is on node h3, which is down/,
+    );
+  });
+
+  it('ls and inspect take -q, --filter and --format', async () => {
+    assert.equal((await shoal('volume', 'ls', '-q', '-f', 'dangling=true')).stdout, 'logs\n');
+    const listed = await shoal(
+      'volume',
+      'ls',
+      '--filter',
+      'node=h1',
+      '--format',
+      '{{.Name}} {{.Size}} {{.State}}',
+    );
+    assert.equal(listed.stdout, 'data 1GiB ready\n');
+    const inspected = await shoal(
+      'volume',
+      'inspect',
+      '-f',
+      '{{.Size}} {{range .Copies}}{{.Node}}{{end}}',
+      'data',
+      'none',
+    );
+    assert.deepEqual(inspected, {
+      status: 1,
+      stdout: '1073741824 h1\n',
+      stderr: 'Error: volume none not found\n',
+    });
+  });
+
+  it('inspect and why show the copies between which the user has to choose', async () => {
+    const copies =
+      ':\n - h1: 1GiB, last changed 2 hours ago (unknown)\n - h2: 4KiB, last changed 3 days ago (unknown)\n';
+    for (const words of ['volume inspect --pretty jobs', 'service why queue', 'task why queue.1']) {
+      const { stdout } = await shoal(...words.split(' '));
+      assert.ok(stdout.includes(copies), `${words}: ${stdout}`);
+    }
+  });
+
+  it('inspect lists the old copies of a volume', async () => {
+    for (const name of ['data', 'data2']) cluster.report('h2', `${name}.old-20260101-120000`);
+    const { stdout } = await shoal('volume', 'inspect', '--pretty', 'data');
+    assert.match(
+      stdout,
+      /\nOld copies:\n - data\.old-20260101-120000 on h2: 4KiB, .* \(kept until 2026-01-08\)\n$/,
+    );
+  });
+
+  it('doctor reports volumes that cannot be used, and mounts that split data', async () => {
+    const { status, stdout } = await shoal('doctor');
+    assert.equal(status, 1);
+    assert.match(
+      stdout,
+      /^volume logs: it is on node h3, which is down\n +→ start h3\n.*shoal volume rm --force logs$/m,
+    );
+    assert.match(stdout, /^volume jobs: nodes h1, h2 each have.*\n.*\n.*shoal volume assign jobs NODE$/m);
+    assert.match(stdout, /^service agent: it is global.*\n.*shoal\.volume\.sticky=false/m);
+    assert.doesNotMatch(stdout, /volume data|service db/);
+  });
+
+  it('assign shows the copy that is given up', async () => {
+    const { stdout, stderr } = await shoal('volume', 'assign', 'jobs', 'h2');
+    assert.equal(stdout, 'Volume jobs is now on node h2.\n');
+    assert.match(
+      stderr,
+      /^The copy on node h1 \(1GiB, last changed 2 hours ago\) stays.*shoal volume assign jobs h1\n$/,
+    );
+  });
+
+  it('node update warns of services that will wait, and keeps its output', async () => {
+    const { status, stdout, stderr } = await shoal('node', 'update', '--availability', 'drain', 'h1');
+    assert.deepEqual([status, stdout], [0, 'h1\n']);
+    assert.match(
+      stderr,
+      /^Warning: db does not run while node h1 is drained, because its volume data is there\.\n.*--move-volumes\n$/,
+    );
+  });
+
+  it('create says how volumes come to exist', async () => {
+    const { status, stderr } = await shoal('volume', 'create', '--driver', 'local', 'new');
+    assert.equal(status, 2);
+    assert.match(stderr, /shoal volume assign NAME NODE --empty.*docker volume create/);
+  });
+});
