@@ -108,4 +108,15 @@ describe('lab: an engine with userns-remap', () => {
     await create(host, 'web', '--network', 'app', '--publish', '8080:80', ...webServer('hello'));
     await webAnswers(lab, await containerOf(host, 'web'));
   });
+
+  it('a task can write to a new volume, which has a marker outside of its data', async () => {
+    await create(host, 'keeper', '--mount', 'type=volume,source=kept,target=/data', ...idle);
+    const container = await containerOf(host, 'keeper');
+    assert.equal(
+      await runInContainer(host, container, 'sh', '-c', 'touch /data/file; ls -A /data'),
+      'file\n',
+    );
+    const { stdout } = await host.engine('volume', 'inspect', '--format', '{{.Mountpoint}}', 'kept');
+    assert.match((await host.exec('cat', `${stdout.trim()}/../shoal-volume.json`)).stdout, /"Generation":1/);
+  });
 });

@@ -67,7 +67,7 @@ describe('lab: slots with volumes on their node', () => {
 
     await host.shoal('node', 'update', '--availability', 'pause', home.name);
     await host.shoal('service', 'update', '--detach', '--force', 'db');
-    await waitForReason(host, 'db', /the volumes of slot 1 are on node .*\(shoal\.volume\.sticky\)/);
+    await waitForReason(host, 'db', /volume db-1 is on node h\d, which is paused\. Run "shoal node update/);
     await host.shoal('node', 'update', '--availability', 'active', home.name);
     const [third] = await waitForRunning(host, 'db', 1);
     assert.equal(third?.NodeID, second?.NodeID);

@@ -1,0 +1,378 @@
+/** A real PostgreSQL without labels keeps every acknowledged row, and nodes protect volumes from other writers. */
+import assert from 'node:assert/strict';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { ListedTask } from '../../../cli/output/task-table.ts';
+import { containersOn, formCluster, nodesSeenBy, tasksOf } from '../cluster.ts';
+import { realImage } from '../images/real-images.ts';
+import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { create, idle, nodeNamed, runInContainer, waitForReason, waitForRunning } from '../requests.ts';
+
+const shop = (image: string, order = 'stop-first') => `
+services:
+  db:
+    image: ${image}
+    volumes: ["data:/var/lib/postgresql/data"]
+    networks: [back]
+    deploy:
+      restart_policy: {delay: 100ms}
+      update_config: {order: ${order}, monitor: 100ms}
+volumes: {data: }
+networks: {back: {external: true}}
+`;
+
+/** Prints the number of each row that the server has acknowledged. It also fills an empty database without complaint. */
+const writer = `i=0; while :; do i=$((i + 1))
+  timeout 2 psql -qh db -c "create table if not exists acked (id int); insert into acked values ($i)" 2>/dev/null && echo $i
+  sleep 0.1; done`;
+
+/** Logs its start and end in its volume, and stops only when the test lets it. */
+const slowToStop = `
+services:
+  db:
+    image: busybox:lab
+    command: [sh, -c, 'echo start >>/data/log; trap "until [ -e /may-end ]; do sleep 0.1; done; echo end >>/data/log; exit" TERM; while :; do sleep 99 & wait; done']
+    stop_grace_period: 1m
+    volumes: ["data:/data"]
+volumes: {data: }
+`;
+
+const sharing = `
+services:
+  web: {image: "busybox:lab", init: true, command: [sleep, "9999"], volumes: ["uploads:/u"]}
+  worker: {image: "busybox:lab", init: true, command: [sleep, "9999"], volumes: ["uploads:/u"]}
+volumes: {uploads: }
+`;
+
+const containerOf = (task: ListedTask): string => task.Status.ContainerStatus!.ContainerID;
+const quickRestart = ['--restart-delay', '100ms'];
+
+async function markerPath(host: LabHost, volume: string): Promise<string> {
+  const { stdout } = await host.engine('volume', 'inspect', '--format', '{{.Mountpoint}}', volume);
+  return `${stdout.trim()}/../shoal-volume.json`;
+}
+
+describe('lab: volumes stay with their tasks', () => {
+  let lab: Lab;
+  /** The database's first host, and another one, which runs the client and is never disturbed. */
+  let owner: LabHost;
+  let client: LabHost;
+
+  const deploy = (stack: string, file: string, on = client) =>
+    on.shoalWithInput(file, 'stack', 'deploy', '--detach', '-c', '-', stack);
+
+  async function hostOf(task: ListedTask, observer = client): Promise<LabHost> {
+    const node = (await nodesSeenBy(observer)).find(({ ID }) => ID === task.NodeID);
+    return lab.hosts.find(({ name }) => name === node?.Description.Hostname)!;
+  }
+
+  /** The service's one running task, once that is not `before`. */
+  function running(service: string, before?: ListedTask): Promise<ListedTask> {
+    return waitFor(`a new task of ${service}`, 60_000, async () => {
+      const [task] = await waitForRunning(client, service, 1);
+      return task?.ID !== before?.ID && task;
+    });
+  }
+
+  const hostsWith = async (volume: string): Promise<string[]> => {
+    const lists = await Promise.all(lab.hosts.map((host) => host.engine('volume', 'ls', '-q')));
+    return lab.hosts
+      .filter((_, at) => lists[at]!.stdout.split('\n').includes(volume))
+      .map(({ name }) => name);
+  };
+
+  before(async function () {
+    if (labMissing()) return this.skip();
+    lab = await Lab.up(3, 'shoal-ownership');
+    await Promise.all([
+      formCluster(lab, 3),
+      lab.script('image', 'postgres:lab', await realImage('postgres')),
+    ]);
+    await Promise.all(lab.hosts.map((host) => host.engine('tag', 'postgres:lab', 'postgres:next')));
+    const first = lab.host(1);
+    await first.shoal('network', 'create', '-d', 'overlay', 'back');
+    await deploy('shop', shop('postgres:lab'), first);
+    owner = await hostOf((await waitForRunning(first, 'shop_db', 1))[0]!, first);
+    client = lab.hosts.find((host) => host !== owner)!;
+  });
+
+  after(() => lab?.down());
+
+  describe('PostgreSQL without labels keeps every acknowledged row', () => {
+    let writerId: string;
+    let db: ListedTask;
+
+    const lines = (text: string) => text.split('\n').filter(Boolean);
+    const acknowledged = async () => lines((await client.engine('logs', writerId)).stdout);
+    const update = () => client.shoal('service', 'update', '--detach', '--force', 'shop_db');
+    const waitForOwner = (state: string) =>
+      waitFor(
+        `${owner.name} to be ${state}`,
+        60_000,
+        async () => (await nodeNamed(client, owner.name)).Status.State === state,
+      );
+
+    /** Checks the rows once the client writes again. */
+    async function hasAllRows(task: 'same task' | 'new task'): Promise<void> {
+      const before = db;
+      db = await running('shop_db', task === 'new task' ? before : undefined);
+      const count = (await acknowledged()).length;
+      const rows = await waitFor('the client to write', 60_000, async () => {
+        const all = await acknowledged();
+        return all.length > count && all;
+      });
+      const query = ['psql', '-h', 'db', '-Atc', 'select id from acked'];
+      const stored = new Set(lines(await runInContainer(client, writerId, ...query)));
+      assert.deepEqual(
+        rows.filter((row) => !stored.has(row)),
+        [],
+      );
+      assert.deepEqual(await hostsWith('shop_data'), [owner.name]);
+      if (task === 'new task') return;
+      const ids = (await tasksOf(client, 'shop_db'))
+        .filter(({ CreatedAt }) => CreatedAt >= before.CreatedAt)
+        .map(({ ID }) => ID);
+      assert.deepEqual(ids, [before.ID]);
+      assert.ok((await containersOn(owner)).includes(containerOf(before)));
+    }
+
+    before(async () => {
+      const there = ['--network', 'back', '--constraint', `node.hostname==${client.name}`, '--init'];
+      await create(client, 'writer', ...there, 'postgres:lab', 'sh', '-c', writer);
+      writerId = containerOf(await running('writer'));
+      db = await running('shop_db');
+      await hasAllRows('same task');
+    });
+
+    after(() => client?.shoal('service', 'rm', 'writer', 'load', 'shop_db'));
+
+    it('through three forced updates', async () => {
+      for (let round = 0; round < 3; round++) {
+        await update();
+        await hasAllRows('new task');
+      }
+    });
+
+    // The longer ones outlast the agent's session and the time that a silent daemon gets.
+    for (const [fault, cure, seconds] of [
+      ['partition', 'heal', 5],
+      ['freeze', 'thaw', 5],
+      ['partition', 'heal', 25],
+      ['freeze', 'thaw', 10],
+    ] as const) {
+      it(`through a ${fault} of ${seconds} s, without a restart`, async () => {
+        await lab.script(fault, owner.name);
+        try {
+          await sleep(seconds * 1000);
+          if (seconds === 25) {
+            const { stdout } = await client.shoal('service', 'why', 'shop_db').catch((error) => error);
+            assert.match(stdout, new RegExp(`volume shop_data is on node ${owner.name}, which is down`));
+          }
+        } finally {
+          await lab.script(cure, owner.name);
+        }
+        await waitForOwner('ready');
+        await hasAllRows('same task');
+      });
+    }
+
+    it('through a forced update and a new image while other nodes are emptier', async () => {
+      await create(
+        client,
+        'load',
+        '--replicas',
+        '2',
+        '--constraint',
+        `node.hostname==${owner.name}`,
+        ...idle,
+      );
+      await waitForRunning(client, 'load', 2);
+      await update();
+      await hasAllRows('new task');
+      await deploy('shop', shop('postgres:next'));
+      await hasAllRows('new task');
+    });
+
+    it('through docker kill, after which the old container can’t be started', async () => {
+      const old = containerOf(db);
+      await owner.engine('kill', old);
+      await hasAllRows('new task');
+      await assert.rejects(owner.engine('start', old), /task-has-ended-and-must-not-write-to-its-volumes/);
+      assert.match((await owner.engine('logs', old)).stderr, /ready to accept connections/);
+      await owner.engine('cp', `${old}:/etc/passwd`, '-');
+    });
+
+    it('through a drain, during which it waits and says why', async () => {
+      await client.shoal('node', 'update', '--availability', 'drain', owner.name);
+      await waitForReason(client, 'shop_db', /volume shop_data is on node h\d, which is drained/);
+      await waitFor(
+        'the server to stop',
+        60_000,
+        async () => !(await containersOn(owner)).includes(containerOf(db)),
+      );
+      await client.shoal('node', 'update', '--availability', 'active', owner.name);
+      await hasAllRows('new task');
+    });
+
+    it('through scaling to 0 and back', async () => {
+      await client.shoal('service', 'scale', '--detach', 'shop_db=0');
+      await waitFor(
+        'all tasks to be removed',
+        30_000,
+        async () => (await tasksOf(client, 'shop_db')).length === 0,
+      );
+      await client.shoal('service', 'scale', '--detach', 'shop_db=1');
+      await hasAllRows('new task');
+    });
+
+    it('through a reboot, after which the old container can’t be started', async () => {
+      const old = containerOf(db);
+      await owner.killShoald('SIGTERM');
+      await lab.script('stop', owner.name);
+      await waitForOwner('down');
+      await owner.powerOn();
+      await owner.startShoald();
+      await hasAllRows('new task');
+      await assert.rejects(owner.engine('start', old), /task-has-ended/);
+    });
+
+    it('through stack rm and a new deploy', async () => {
+      await client.shoal('stack', 'rm', 'shop');
+      await deploy('shop', shop('postgres:next', 'start-first'));
+      await hasAllRows('new task');
+    });
+
+    it('through a start-first update, whose servers don’t overlap', async () => {
+      const old = containerOf(db);
+      await update();
+      await hasAllRows('new task');
+      const time = async (field: string, id: string) =>
+        Date.parse((await owner.engine('inspect', '--format', `{{.State.${field}}}`, id)).stdout.trim());
+      assert.ok((await time('FinishedAt', old)) <= (await time('StartedAt', containerOf(db))));
+    });
+  });
+
+  it('runs services that share a volume on one node', async () => {
+    await deploy('files', sharing);
+    assert.equal((await running('files_web')).NodeID, (await running('files_worker')).NodeID);
+    await client.shoal('stack', 'rm', 'files');
+  });
+
+  it('starts a stack that is deployed again only after the removed one has stopped', async () => {
+    await deploy('slow', slowToStop);
+    const old = await running('slow_db');
+    await client.shoal('stack', 'rm', 'slow');
+    await deploy('slow', slowToStop);
+    await waitForReason(client, 'slow_db', /waiting for .* to stop.* volume slow_data/);
+    await runInContainer(await hostOf(old), containerOf(old), 'touch', '/may-end');
+    const task = await running('slow_db');
+    const log = async () => runInContainer(await hostOf(task), containerOf(task), 'cat', '/data/log');
+    assert.equal(
+      await waitFor('the second start', 10_000, async () => /start[\s\S]+start/.exec(await log())?.input),
+      'start\nend\nstart\n',
+    );
+  });
+
+  it('stops the container of an ended task without volumes when somebody starts it', async () => {
+    await create(client, 'plain', ...quickRestart, '--constraint', `node.hostname==${client.name}`, ...idle);
+    const old = await running('plain');
+    await client.engine('stop', containerOf(old));
+    const next = await running('plain', old);
+    await client.engine('start', containerOf(old));
+    await waitFor(
+      'the old container to stop',
+      30_000,
+      async () => !(await containersOn(client)).includes(containerOf(old)),
+    );
+    assert.equal((await running('plain')).ID, next.ID);
+  });
+
+  it('starts no task on a volume that was removed or created again, until the user accepts it', async () => {
+    await create(client, 'notes', '--mount', 'type=volume,source=notes,target=/data', ...idle);
+    const host = await hostOf(await running('notes'));
+    await client.shoal('service', 'scale', '--detach', 'notes=0');
+    await waitFor('the volume to be free', 30_000, () => host.engine('volume', 'rm', 'notes'));
+    await client.shoal('service', 'scale', '--detach', 'notes=1');
+    await waitForReason(client, 'notes', /volume notes is missing on node h\d, which had its data/);
+    assert.deepEqual(await hostsWith('notes'), []);
+    await host.engine('volume', 'create', 'notes');
+    await waitForReason(client, 'notes', /is not the one that had the data/);
+    await client.shoal('volume', 'assign', 'notes', host.name);
+    assert.equal(await hostOf(await running('notes')), host);
+  });
+
+  it('rejects a task on the node when the volume was exchanged without an event', async () => {
+    const task = await running('notes');
+    const host = await hostOf(task);
+    const marker = await markerPath(host, 'notes');
+    assert.equal(JSON.parse((await host.exec('cat', marker)).stdout).Generation, 2);
+    // The node sends its inventory before it responds with the size.
+    assert.match(
+      (await client.shoal('volume', 'inspect', '--pretty', 'notes')).stdout,
+      /last changed.*current/,
+    );
+    await host.exec('rm', marker);
+    await client.shoal('service', 'update', '--detach', '--force', 'notes');
+    const rejected = await waitForReason(
+      client,
+      'notes',
+      /is not the one that had the data\. See its copies/,
+    );
+    assert.equal(rejected.Status.State, 'rejected');
+  });
+
+  it('adopts and marks the volume of a running task without a restart', async () => {
+    const mount = ['--mount', 'type=volume,source=cache,target=/data'];
+    await create(client, 'cache', '--label', 'shoal.volume.sticky=false', ...mount, ...idle);
+    const task = await running('cache');
+    const host = await hostOf(task);
+    const marker = await markerPath(host, 'cache');
+    await assert.rejects(host.exec('cat', marker));
+    await client.shoal('service', 'update', '--detach', '--label-rm', 'shoal.volume.sticky', 'cache');
+    await waitFor('the marker', 30_000, () => host.exec('cat', marker));
+    assert.equal((await running('cache')).ID, task.ID);
+  });
+
+  it('finds the only node that has the image, and leaves no volume on the others', async () => {
+    const only = lab.hosts.find((host) => host !== owner && host !== client)!;
+    const image = 'localhost:1/rare:1';
+    await only.engine('tag', 'busybox:lab', image);
+    await create(client, 'busy', '--replicas', '3', '--constraint', `node.hostname==${only.name}`, ...idle);
+    await waitForRunning(client, 'busy', 3);
+    const mount = ['--mount', 'type=volume,source=rare,target=/data'];
+    await create(client, 'rare', '--no-resolve-image', ...quickRestart, ...mount, image, ...idle.slice(1));
+    assert.equal(await hostOf(await running('rare')), only);
+    assert.ok((await tasksOf(client, 'rare')).some(({ Status }) => Status.State === 'rejected'));
+    assert.deepEqual(await hostsWith('rare'), [only.name]);
+  });
+
+  it('does not tie a service to the node on which its program could not be started', async () => {
+    const flags = ['--restart-condition', 'none', '--mount', 'type=volume,source=fresh,target=/data'];
+    await create(
+      client,
+      'typo',
+      ...flags,
+      '--constraint',
+      `node.hostname==${owner.name}`,
+      'busybox:lab',
+      '/missing',
+    );
+    await waitForReason(client, 'typo', /starting container failed/);
+    await client.shoal('service', 'rm', 'typo');
+    await create(client, 'right', ...flags, '--constraint', `node.hostname==${client.name}`, ...idle);
+    assert.equal(await hostOf(await running('right')), client);
+    const marker = await markerPath(owner, 'fresh');
+    assert.match((await owner.exec('cat', marker)).stdout, /"Generation":0/);
+    await owner.engine(
+      'run',
+      '--rm',
+      '--network',
+      'none',
+      '-v',
+      'fresh:/data',
+      'busybox:lab',
+      'touch',
+      '/data/file',
+    );
+    await waitFor('the filled volume to count as data', 30_000, () => owner.exec('test', '!', '-e', marker));
+  });
+});
