@@ -3,6 +3,7 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Task, Volume } from '../../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal } from '../../../proto/objects/task-state.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
+import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { slotKey } from '../tables.ts';
 import type { View } from '../view.ts';
@@ -47,11 +48,20 @@ export interface VolumeUse {
   readonly isCertain: boolean;
 }
 
+/** Such a task says nothing about where the data is: an engine creates an empty volume for it on any node. */
+function onlyReads(view: View, { RevisionID, ServiceID, Slot = 1 }: Task, name: string): boolean {
+  const spec = view.get('revision', RevisionID)?.Spec;
+  const mounts = spec ? volumeMountsOf(spec, ServiceID).filter((mount) => mount.nameIn(Slot) === name) : [];
+  return mounts.length > 0 && mounts.every(({ isWritable }) => !isWritable);
+}
+
 /** Where a slot with these tasks, the oldest first, used the volume last; undefined when that node was removed. */
 export function lastUseInSlot(view: View, tasks: readonly Task[], name: string): VolumeUse | undefined {
   const labels = view.get('service', tasks[0]?.ServiceID)?.Spec.Labels ?? {};
   const isSticky = serviceOption(labels, 'volume.sticky');
-  const users = isSticky ? tasks : tasks.filter((task) => claimsOfTask(view, task).includes(name));
+  const users = tasks.filter(
+    (task) => (isSticky || claimsOfTask(view, task).includes(name)) && !onlyReads(view, task, name),
+  );
   // Each task has the node for the next one, because the slot's history is removed earlier.
   const certain = users.map((task) => (hasStarted(view, task) ? task.NodeID : task.Private.Home));
   const certainNode = certain.findLast((id) => id !== undefined);

@@ -170,6 +170,20 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual([world.running('db'), world.volume('data')?.NodeID], [running, 'n1']);
     });
 
+    it('is not taken to be where a task has only read it', () => {
+      const on = (node: string) => ({
+        TaskTemplate: { Placement: { Constraints: [`node.hostname==${node}`] } },
+      });
+      world.add('reader', [mount('up', { ReadOnly: true })], on('n3')).run();
+      world
+        .has('n1', { Name: 'up' })
+        .has('n3', { Name: 'up' })
+        .add('writer', [mount('up')])
+        .run();
+      assert.equal(world.volume('up'), undefined);
+      assert.match(world.wait('writer'), /volume up exists on nodes n1, n3/);
+    });
+
     it('keeps running tasks on their own copies until the user chooses one', () => {
       world
         .add('web', [mount('up')], replicas(2))
