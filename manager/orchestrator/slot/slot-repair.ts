@@ -7,6 +7,7 @@ import { isTerminal } from '../../../proto/objects/task-state.ts';
 import type { Change, ChangeOf } from '../../model/change.ts';
 import { earlier } from '../../model/reconciler-interface.ts';
 import { isResponsive } from '../../model/services/dependencies.ts';
+import { isAttempt } from '../../model/services/update-progress.ts';
 import { beganAt } from '../../model/stored-time.ts';
 import { drainReason, lossReason } from './disruption.ts';
 import { explainToleration, graceMsOf, stopDeadline, toleratedUntil } from './partition-policy.ts';
@@ -19,6 +20,7 @@ import {
   isActive,
   isAssigned,
   isPaused,
+  isRollingOut,
   isServing,
   lastActiveTask,
   type Slot,
@@ -221,11 +223,20 @@ function replaceTask(
   return createTask(context, slot.place, {
     replaces: task.ID,
     takesOver: kept.find((other) => other.ID === task.Private.TakesOver)?.ID,
-    cause: endedByItself(task) ? 'failure' : isUpdate ? 'update' : 'node',
+    cause:
+      isUpdate || awaitsAttempt(context, slot, kept) ? 'update' : endedByItself(task) ? 'failure' : 'node',
     startAt,
     waits: awaitsStop(context, slot, stopped),
     reason: loss ?? `task ${task.ID} ended (${task.Status.State})`,
   });
+}
+
+/**
+ * Whether the present update has yet to try to replace the slot's dirty task. It creates no task while one from before
+ * it is retried, so the next retry counts as its attempt.
+ */
+function awaitsAttempt({ service, isDirty }: ServiceContext, slot: Slot, kept: readonly Task[]): boolean {
+  return isRollingOut(service) && kept.some(isDirty) && !slot.tasks.some((task) => isAttempt(service, task));
 }
 
 /**

@@ -203,6 +203,14 @@ describe('manager/orchestrator/rolling-update', () => {
     assert.equal(status(world)[0], 'completed');
   });
 
+  it('ends an update that begins while the replacement of a serving task is retried', () => {
+    const world = service({ replicas: 1, update: { FailureAction: 'continue', Order: 'start-first' } });
+    runWithout(setImage(world, 'web:2'), 'web:2', 20_000);
+    assert.equal(status(world)[0], 'completed');
+    runWithout(world.scale('s', 2), 'web:2', 30_000);
+    assert.equal(status(world)[0], 'completed');
+  });
+
   it('rolls back to the previous revision after a failure when configured', () => {
     const world = service({ update: { FailureAction: 'rollback' } });
     setImage(world, 'web:2');
