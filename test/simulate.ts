@@ -19,6 +19,7 @@ const usage = `usage: npm run simulate -- [OPTIONS]
   --guarded          services that stop on isolation, with long partitions
   --varied           jobs, scheduled jobs and autoscaled services
   --overload         late event loops, slow starts, clocks that jump by years and thousands of tasks
+  --volumes          services with volumes in every run instead of every eighth
   --resume FILE      saves the progress in FILE, and continues from it when FILE is from the same command
   --plant NAME       plants a bug, and succeeds when an invariant finds it`;
 const defaultSeeds = 100;
@@ -30,7 +31,7 @@ const progressMs = 30_000;
 const mostViolations = 20;
 
 /** Flags that choose what the runs are about. */
-const subjects = ['whole', 'guarded', 'varied', 'overload'] as const;
+const subjects = ['whole', 'guarded', 'varied', 'overload', 'volumes'] as const;
 type Subjects = Readonly<Record<(typeof subjects)[number], boolean>>;
 
 interface Job extends Subjects {
@@ -65,16 +66,17 @@ async function main(): Promise<number> {
       guarded: { type: 'boolean', default: false },
       varied: { type: 'boolean', default: false },
       overload: { type: 'boolean', default: false },
+      volumes: { type: 'boolean', default: false },
     },
   });
-  const { plant, resume, whole, guarded, varied, overload } = values;
+  const { plant, resume, whole, guarded, varied, overload, volumes } = values;
   if (plant !== undefined && !(plant in plants)) {
     console.error(`unknown plant ${plant}; the known ones are ${Object.keys(plants).join(', ')}`);
     return 2;
   }
   const steps = values.steps === undefined ? undefined : countAbove0('steps', values.steps);
   if (values.seed !== undefined)
-    return replay(countAbove0('seed', values.seed), { plant, steps, whole, guarded, varied, overload });
+    return replay(countAbove0('seed', values.seed), { plant, steps, whole, guarded, varied, overload, volumes });
   const from = firstSeed(values.from);
   const seeds = values.seeds === undefined ? defaultSeeds : countAbove0('seeds', values.seeds);
   const wanted =
@@ -89,6 +91,7 @@ async function main(): Promise<number> {
     guarded,
     varied,
     overload,
+    volumes,
     threads,
     resume,
   }).run();
@@ -108,8 +111,8 @@ async function replay(seed: number, job: Job): Promise<number> {
   return report.violation === undefined ? 0 : 1;
 }
 
-function optionsOf(seed: number, { plant, ...job }: Job): ClusterOptions {
-  return { ...job, seed, plant: plant === undefined ? undefined : plants[plant] };
+function optionsOf(seed: number, { plant, volumes, ...job }: Job): ClusterOptions {
+  return { ...job, seed, volumes: volumes || undefined, plant: plant === undefined ? undefined : plants[plant] };
 }
 
 /** Runs many seeds on several threads. */
@@ -160,8 +163,8 @@ class Campaign {
   /** Runs one thread until no chunk is left. */
   #runThread(): Promise<void> {
     return new Promise((resolve, reject) => {
-      const { plant, steps, whole, guarded, varied, overload } = this.#range;
-      const job: Job = { plant, steps, whole, guarded, varied, overload };
+      const { plant, steps, whole, guarded, varied, overload, volumes } = this.#range;
+      const job: Job = { plant, steps, whole, guarded, varied, overload, volumes };
       const worker = new Worker(new URL(import.meta.url), { workerData: job });
       this.#workers.push(worker);
       let chunk: Chunk | undefined;

@@ -18,6 +18,7 @@ import type { MachineContext, Plant, PlantedMachine } from './cluster/machine-co
 import type { SimulatedDisk } from './effects/disk.ts';
 import { plantsOfKinds } from './kinds/planted-bugs.ts';
 import { plantsOfOverload } from './planted-overload-bugs.ts';
+import { plantsOfVolumes } from './volumes/planted-bugs.ts';
 
 /** Longer than the managers' safety margin. */
 const hastyMs = 15_000;
@@ -225,4 +226,5 @@ export const plants: Readonly<Record<string, Plant>> = {
   },
   ...plantsOfKinds,
   ...plantsOfOverload,
+  ...plantsOfVolumes,
 };

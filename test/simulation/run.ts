@@ -42,6 +42,8 @@ export interface RunReport {
   readonly placed: Readonly<Placement['counts']>;
   /** Events of jobs, schedules and scaling, in runs about them. */
   readonly kinds: Readonly<Kinds['counts']> | undefined;
+  /** How often each case occurred, in runs with volumes. */
+  readonly volumes: Readonly<Record<string, number>> | undefined;
 }
 
 /** The cluster has to reach the desired state within this virtual time after the faults. */
@@ -66,6 +68,7 @@ export async function runSeed(options: ClusterOptions): Promise<RunReport> {
   if (cluster.leader() === undefined) invariants.violate('converges', 'the cluster did not form');
   if (options.plant?.weather) cluster.network.weather = options.plant.weather;
   if (cluster.scope.overload) await runLoad(cluster, cluster.scope.overload);
+  await cluster.volumes?.start();
   workload.start(cluster.scope.clients);
   faults.start();
   const reasons = new Reasons(cluster);
@@ -77,6 +80,7 @@ export async function runSeed(options: ClusterOptions): Promise<RunReport> {
   workload.stop();
   placement.stop();
   faults.healAll();
+  cluster.volumes?.finish();
   if (cluster.kinds) {
     cluster.kinds.load.hold();
     await cluster.pass(scheduledMs);
@@ -98,6 +102,7 @@ export async function runSeed(options: ClusterOptions): Promise<RunReport> {
     told: reasons.counts,
     placed: placement.counts,
     kinds: cluster.kinds?.counts,
+    volumes: cluster.volumes?.counts,
   };
 }
 
@@ -242,7 +247,7 @@ async function prepareForRest(cluster: SimulatedCluster): Promise<void> {
 function hasUnreachable(cluster: SimulatedCluster): boolean {
   const services = cluster.leader()?.manager.store.list('service') ?? [];
   return services.some(({ Spec: { Labels } }) =>
-    cluster.kinds ? Labels[unreachableLabel] !== undefined : Object.keys(Labels).length > 0,
+    cluster.kinds || cluster.volumes ? Labels[unreachableLabel] !== undefined : Object.keys(Labels).length > 0,
   );
 }
 

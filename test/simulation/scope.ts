@@ -34,6 +34,13 @@ export interface Scope {
   readonly isGuarded: boolean;
   /** Whether services are jobs, scheduled jobs and autoscaled services. */
   readonly isVaried: boolean;
+  /** Whether users also run services with volumes. */
+  readonly hasVolumes: boolean;
+  /**
+   * In runs with volumes: for this time after the start of the faults the managers are those of an earlier release,
+   * which keep no records of volumes.
+   */
+  readonly upgradeAfterMs: number | undefined;
   /** Set in runs with late processes, slow starts, clocks that are wrong by years and large services. */
   readonly overload: Overload | undefined;
   /** The version whose state the first manager starts from; undefined for a new cluster. */
@@ -67,6 +74,8 @@ export interface ScopeOptions {
   readonly varied?: boolean | undefined;
   /** Whether all runs are about overload and wrong clocks. */
   readonly overload?: boolean | undefined;
+  /** True: all runs have volumes. False: none has. */
+  readonly volumes?: boolean | undefined;
   /** The only kind of fault, in runs about overload. */
   readonly only?: string | undefined;
 }
@@ -91,6 +100,9 @@ const faultsOfGuarded: ReadonlySet<string> = new Set([
 
 /** These runs take as long as several others. */
 const overloadedOneIn = 20;
+const withVolumesOneIn = 8;
+/** Seeds up to this one are the fixed seeds of `npm test`. They keep the runs in which they have found bugs. */
+const lastFixedSeed = 400;
 
 /** The scope for a seed. */
 export function scopeOf(options: ScopeOptions): Scope {
@@ -98,6 +110,10 @@ export function scopeOf(options: ScopeOptions): Scope {
   const isPlain = !options.whole && !options.guarded && !options.varied;
   const { integer } = seededRandom(options.seed + 0x70000000);
   const isOverloaded = integer(overloadedOneIn) === 0 && isPlain;
+  const ofVolumes = seededRandom(options.seed + 0x74000000).integer;
+  const mayHaveVolumes = isPlain && !isOverloaded && !options.overload && options.seed > lastFixedSeed;
+  const isDrawn = ofVolumes(withVolumesOneIn) === 0 && mayHaveVolumes;
+  if (options.volumes ?? isDrawn) return withVolumes(draw({ ...options, whole: true }), options, ofVolumes);
   if (options.overload || isOverloaded) return overloaded(drawn, options, integer);
   if (options.varied) {
     return {
@@ -119,6 +135,22 @@ export function scopeOf(options: ScopeOptions): Scope {
     clients: 1,
     faultsMs: options.steps === undefined ? 40_000 + 2 * drawn.faultsMs : drawn.faultsMs,
     has: (kind) => faultsOfGuarded.has(kind) && drawn.has(kind),
+  };
+}
+
+/** Faults last long enough here for services to be changed several times. */
+function withVolumes(drawn: Scope, { steps }: ScopeOptions, integer: (bound: number) => number): Scope {
+  const faultsMs = steps === undefined ? 8_000 + 2 * drawn.faultsMs : drawn.faultsMs;
+  // A single manager is upgraded as soon as it starts.
+  const isUpgraded = (integer(5) === 0 || drawn.oldFormat !== undefined) && drawn.managers > 1;
+  return {
+    ...drawn,
+    hasVolumes: true,
+    upgradeAfterMs: isUpgraded ? 1_000 + integer(faultsMs / 2) : undefined,
+    clients: 1,
+    mostServices: 1,
+    faultsMs,
+    meanGapMs: Math.max(1_200, drawn.meanGapMs),
   };
 }
 
@@ -177,6 +209,8 @@ function draw({ seed, steps, whole, guarded, varied }: ScopeOptions): Scope {
     hasServices,
     isGuarded: false,
     isVaried: false,
+    hasVolumes: false,
+    upgradeAfterMs: undefined,
     overload: undefined,
     oldFormat,
     isExact,

@@ -36,6 +36,13 @@ const allCampaigns = [
     flag: ' --overload',
     options: { overload: true },
   },
+  {
+    what: 'seeds of services with volumes',
+    fixed: 20,
+    more: 5,
+    flag: ' --volumes',
+    options: { volumes: true },
+  },
 ] as const;
 
 /** The short run (`npm test` without `--all`) has a fifth of the seeds, because all of them take minutes. */
@@ -134,6 +141,9 @@ describe('simulation: planted bugs are found', () => {
     'idle-after-slow-start': ['places-in-time', 'settles-after-load', 'reason-told'],
     'latest-time': ['places-in-time', 'settles-after-load', 'reason-told'],
     'too-many-tasks-to-count': ['places-in-time', 'settles-after-load', 'reason-told'],
+    'volume-failover': ['current-data'],
+    'kept-marker': ['current-data'],
+    'unseen-writer': ['one-writer'],
   };
 
   it('every plant has its expected invariants', () => {

@@ -13,6 +13,8 @@ export interface Tally {
   readonly placed?: { placed: number; longestMs: number };
   /** Events of jobs, schedules and scaling, in runs about them. */
   readonly kinds?: Record<string, number>;
+  /** How often each case occurred, in runs with volumes. */
+  readonly volumes?: Record<string, number>;
   readonly violations: { readonly seed: number; readonly outcome: string }[];
 }
 
@@ -26,6 +28,7 @@ export function emptyTally(): Tally {
     faults: {},
     placed: { placed: 0, longestMs: 0 },
     kinds: {},
+    volumes: {},
     violations: [],
   };
 }
@@ -43,6 +46,9 @@ export function addSeed(tally: Tally, report: RunReport, outcome: string): void 
   for (const [kind, times] of Object.entries(report.kinds ?? {})) {
     if (tally.kinds) tally.kinds[kind] = (tally.kinds[kind] ?? 0) + times;
   }
+  for (const [what, times] of Object.entries(report.volumes ?? {})) {
+    if (tally.volumes) tally.volumes[what] = (tally.volumes[what] ?? 0) + times;
+  }
   if (tally.placed) {
     tally.placed.placed += report.placed.placed;
     tally.placed.longestMs = Math.max(tally.placed.longestMs, report.placed.longestMs);
@@ -50,15 +56,20 @@ export function addSeed(tally: Tally, report: RunReport, outcome: string): void 
   if (report.violation !== undefined) tally.violations.push({ seed: report.seed, outcome });
 }
 
+function byFrequency(counts: Readonly<Record<string, number>>): string {
+  return Object.entries(counts)
+    .sort((left, right) => right[1] - left[1])
+    .map(([what, times]) => `${what} ${times}`)
+    .join(', ');
+}
+
 /** The totals as a few lines of text. */
 export function formatTally(tally: Tally): string {
-  const { virtualMs, entries, done, unknown, faults, placed, kinds: seen = {} } = tally;
-  const kinds = Object.entries(faults)
-    .sort((left, right) => right[1] - left[1])
-    .map(([kind, times]) => `${kind} ${times}`);
+  const { virtualMs, entries, done, unknown, faults, placed, kinds: seen = {}, volumes = {} } = tally;
   return [
     `${(virtualMs / 3_600_000).toFixed(1)} virtual hours, ${entries} entries, ${done} requests done, ${unknown} left open`,
-    `faults: ${kinds.join(', ')}`,
+    `faults: ${byFrequency(faults)}`,
+    ...(volumes.runs ? [`volumes: ${byFrequency(volumes)}`] : []),
     ...(placed
       ? [`${placed.placed} tasks placed to see that, each within ${(placed.longestMs / 1000).toFixed(1)} s`]
       : []),

@@ -17,9 +17,12 @@ export interface ClusterView {
   /** Whether no manager was started with force-new-cluster, which drops acknowledged entries. */
   readonly hasOneHistory: boolean;
   machine(name: string): Machine;
+  managers(): RunningManager[];
   /** The leader with the highest term. */
   leader(): RunningManager | undefined;
   /** Sends a request to the manager on `machine`, as a client there does. */
   ask<T>(machine: Machine, work: (manager: Manager) => Promise<T>): Promise<T>;
+  /** Lets time pass until `condition` holds or `boundMs` have passed. */
+  passUntil(condition: () => boolean, boundMs: number): Promise<boolean>;
   startAgent(machine: Machine): void;
 }

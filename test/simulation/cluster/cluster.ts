@@ -22,6 +22,7 @@ import { passTime } from '../effects/turns.ts';
 import { Invariants } from '../invariants/invariants.ts';
 import { Kinds } from '../kinds/kinds.ts';
 import { type Scope, type ScopeOptions, scopeOf } from '../scope.ts';
+import { Volumes } from '../volumes/volumes.ts';
 import { refuseClient } from './certificates.ts';
 import type { ClusterView } from './cluster-view.ts';
 import { Machine } from './machine.ts';
@@ -50,6 +51,8 @@ export class SimulatedCluster implements ClusterView {
   readonly directory: ManagerDirectory;
   /** Set in runs about jobs, schedules and scaling. */
   readonly kinds: Kinds | undefined;
+  /** Set in runs with volumes. */
+  readonly volumes: Volumes | undefined;
   #byAddress = new Map<string, string>();
   readonly #rejoining = new Rejoining(this);
 
@@ -62,6 +65,7 @@ export class SimulatedCluster implements ClusterView {
       guarded: options.guarded || plant?.guarded,
       varied: options.varied || plant?.varied,
       overload: options.overload || plant?.overload,
+      volumes: plant ? plant.volumes === true : options.volumes,
       only: options.only ?? plant?.only,
     });
     this.random = seededRandom(seed);
@@ -86,10 +90,14 @@ export class SimulatedCluster implements ClusterView {
     const count = scope.managers + scope.workers;
     this.machines = Array.from({ length: count }, (_, at) => new Machine(at + 1, context));
     for (const machine of this.machines) this.#byAddress.set(machine.address, machine.name);
+    if (scope.hasVolumes) this.volumes = new Volumes(this);
+    this.invariants.volumes = this.volumes?.invariants;
     this.directory = {
       network: this.network,
       isExact: scope.isExact,
       isMeasured: scope.isVaried,
+      hasVolumes: scope.hasVolumes,
+      linkVersion: () => this.volumes?.linkVersion,
       acceptMs: scope.overload?.acceptMs ?? 0,
       machineAt: (address) => this.#byAddress.get(address) ?? '',
       managerOn: (name) => this.machine(name).manager,

@@ -24,12 +24,14 @@ import {
 } from '../../../manager/raft/transport/message-codec.ts';
 import type { UsageReport } from '../../../proto/generated/shoal/v1/UsageReport.ts';
 import type { UsageSubscription__Output as UsageSubscription } from '../../../proto/generated/shoal/v1/UsageSubscription.ts';
+import type { VolumeOrder } from '../../../proto/generated/shoal/v1/VolumeOrder.ts';
+import type { VolumeReport } from '../../../proto/generated/shoal/v1/VolumeReport.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { loadPackage } from '../../../proto/rpc/grpc.ts';
 import type { DuplexHandle, StreamHandle } from '../../../proto/rpc/grpc-stream.ts';
 import { millisecondsOf } from '../../../proto/rpc/wire-values.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
-import { connectionRefused, type Endpoint, StreamPipe } from '../effects/network.ts';
+import { connectionRefused, type Endpoint, OrderedReports, StreamPipe } from '../effects/network.ts';
 import { refuseClient, refuseServer } from './certificates.ts';
 import type { ManagerDirectory, RunningManager } from './manager-directory.ts';
 
@@ -67,6 +69,7 @@ export function raftTransport(
   };
   return {
     setMembers() {},
+    linkVersion: () => directory.linkVersion(),
     isConnected: (member) => {
       const to = machineOf(member);
       return to !== undefined && !network.isCut(self.machine, to) && directory.managerOn(to) !== undefined;
@@ -215,15 +218,32 @@ export function dispatcherOver(
         );
       return { cancel, send };
     };
+    const watchVolumes = (handlers: StreamHandlers<VolumeOrder>): DuplexStream<VolumeReport> => {
+      const pipe = new StreamPipe<VolumeOrder>(network, self, to, handlers);
+      const reports = new OrderedReports<VolumeReport>();
+      const { cancel } = opened(pipe, (server) => {
+        authorized(server);
+        const hosts = server.manager.leading()?.volumeHosts;
+        if (hosts === undefined) throw notLeader(undefined);
+        const watch = hosts.watch(nodeId, pipe);
+        reports.deliverTo((report) => server.process.run(() => watch.report(report)));
+        return watch;
+      });
+      const send = (report: VolumeReport): void =>
+        network.carry(self.machine, to, reports.add(report), () => pipe.breakDown());
+      return { cancel, send };
+    };
     /** The streams that are simulated. On all others the manager stays silent. */
     const streams: Partial<Record<MethodName, (handlers: never) => DuplexStream<never>>> = {
       'Usage/Watch': watchUsage,
+      ...(directory.hasVolumes ? { 'Volumes/Watch': watchVolumes } : {}),
     };
     return {
       address,
       session: (description, handlers: SessionHandlers) =>
         stream<WireSessionMessage>('Session', handlers, (dispatcher, sink) => {
-          if (directory.isMeasured) self.process.run(() => handlers.onManagerKind('shoal'));
+          if (directory.isMeasured || directory.hasVolumes)
+            self.process.run(() => handlers.onManagerKind('shoal'));
           return dispatcher.session(
             { nodeId, role: 'worker', address: hostOf(self.machine) },
             overWire('Session', 'request', { description }),

@@ -34,6 +34,8 @@ export interface Plant {
   readonly varied?: boolean;
   /** Whether the bug shows only under overload or with wrong clocks. */
   readonly overload?: boolean;
+  /** Whether the bug shows only with volumes. */
+  readonly volumes?: boolean;
   /** The only kind of fault in runs with this bug. */
   readonly only?: string;
   disk?(disk: SimulatedDisk, context: MachineContext): Disk;

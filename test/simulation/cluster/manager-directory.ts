@@ -15,6 +15,10 @@ export interface ManagerDirectory {
   readonly isExact: boolean;
   /** Whether agents report what their tasks use. */
   readonly isMeasured: boolean;
+  /** Whether agents report their volumes. */
+  readonly hasVolumes: boolean;
+  /** The protocol version of all links between managers; undefined in runs that don't need it. */
+  linkVersion(): number | undefined;
   /** How long a manager takes to accept a stream of an agent. */
   readonly acceptMs: number;
   /** The name of the machine with this address (host:port). */

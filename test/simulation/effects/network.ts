@@ -295,6 +295,31 @@ export class StreamPipe<Message> {
   }
 }
 
+/** A client's messages on a stream. None is delivered before the server has accepted it, or after one that is missing. */
+export class OrderedReports<Message> {
+  readonly #queue: { readonly message: Message; hasArrived: boolean }[] = [];
+  #deliver: ((message: Message) => void) | undefined;
+
+  /** Returns the function to call when the message arrives. */
+  add(message: Message): () => void {
+    const entry = { message, hasArrived: false };
+    this.#queue.push(entry);
+    return () => {
+      entry.hasArrived = true;
+      this.#flush();
+    };
+  }
+
+  deliverTo(deliver: (message: Message) => void): void {
+    this.#deliver = deliver;
+    this.#flush();
+  }
+
+  #flush(): void {
+    while (this.#deliver && this.#queue[0]?.hasArrived) this.#deliver(this.#queue.shift()!.message);
+  }
+}
+
 export function connectionBroke(): ShoalError {
   return new ShoalError('unavailable', 'the connection broke');
 }

@@ -28,6 +28,7 @@ import { type SeededRandom, seededRandom } from '../effects/random.ts';
 import { short } from '../invariants/invariants.ts';
 import type { RegisterOperation } from '../invariants/linearizability.ts';
 import { variedChange, variedSpecOf } from '../kinds/specs.ts';
+import { hasVolumes } from '../volumes/applications.ts';
 import { isOwn } from './own-services.ts';
 import { networkOf, serviceSpecOf } from './specs.ts';
 import { stackChanges } from './stacks.ts';
@@ -374,7 +375,7 @@ export class Workload {
 
 /** The services that clients created. */
 function servicesOf(store: View): Service[] {
-  return store.list('service').filter((service) => !isOwn(service));
+  return store.list('service').filter((service) => !isOwn(service) && !hasVolumes(service));
 }
 
 function registerValue({ store }: Manager): string {

@@ -35,12 +35,13 @@ export function differences(cluster: SimulatedCluster): string[] {
       .flatMap((service) => ofKind(cluster, store, service) ?? ofService(store, service)),
     ...store.list('task').flatMap((task) => ofTask(store, task)),
     ...cluster.machines.flatMap((machine) => ofEngine(store, machine)),
+    ...(cluster.volumes?.unsettled(store) ?? []),
   ];
 }
 
-/** For clients' services in runs about jobs, schedules and scaling. */
-function ofKind({ kinds }: SimulatedCluster, store: Store, service: Service): string[] | undefined {
-  return isOwn(service) ? undefined : kinds?.differences(store, service);
+/** For clients' services in runs about jobs, schedules and scaling, and for jobs with volumes. */
+function ofKind({ kinds, volumes }: SimulatedCluster, store: Store, service: Service): string[] | undefined {
+  return isOwn(service) ? undefined : (kinds ?? volumes)?.differences(store, service);
 }
 
 function ofNode(

@@ -17,7 +17,7 @@ import { slotKey } from '../../../manager/model/tables.ts';
 import type { RaftStatus } from '../../../manager/raft/raft-node.ts';
 import type { Store } from '../../../manager/store/store.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
-import type { ClusterNode, Network, Service, Task } from '../../../proto/objects/objects.ts';
+import type { ClusterNode, Network, Service, Task, Volume } from '../../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal } from '../../../proto/objects/task-state.ts';
 import { isolationLimitMs } from '../../../proto/options/isolation.ts';
 import type { ControlledEngine } from '../../agent/engine/controlled-engine.ts';
@@ -39,6 +39,8 @@ export type InvariantName =
   | 'container-assigned'
   | 'one-container-a-task'
   | 'never-two'
+  | 'current-data'
+  | 'one-writer'
   | 'manager-goes-on'
   | 'damage-refused'
   | 'everyone-answers'
@@ -125,9 +127,15 @@ interface KindsObserver {
   forget(): void;
 }
 
+/** The checks of volumes; see volumes/volume-invariants.ts. */
+interface VolumesObserver extends Pick<KindsObserver, 'onEvent' | 'started'> {
+  forget(index: number): void;
+}
+
 export class Invariants implements StoreObserver {
   violation: Violation | undefined;
   kinds: KindsObserver | undefined;
+  volumes: VolumesObserver | undefined;
   readonly #trace: Trace;
   readonly #applied = new Map<number, Applied>();
   readonly #stores = new Map<number, { machine: string; digest: string }>();
@@ -161,6 +169,7 @@ export class Invariants implements StoreObserver {
     this.#leaders.clear();
     this.#containers.clear();
     this.kinds?.forget();
+    this.volumes?.forget(index);
     this.#lastIndex = index;
   }
 
@@ -181,9 +190,10 @@ export class Invariants implements StoreObserver {
       this.#lastIndex = Math.max(this.#lastIndex, index);
       this.#trace.mix(`${index} ${shown} ${data.length}`);
       for (const event of events) this.#checkEvent(store, index, event);
-      if (this.kinds && events.length > 0) {
+      const observer = this.kinds ?? this.volumes;
+      if (observer && events.length > 0) {
         const { now: entryNow } = decodeEntry(data);
-        for (const event of events) this.kinds.onEvent({ store, event, entryNow });
+        for (const event of events) observer.onEvent({ store, event, entryNow });
       }
     } else if (!Buffer.from(known.data).equals(data)) {
       const [here, there] = [summary(data), summary(known.data)];
@@ -244,6 +254,7 @@ export class Invariants implements StoreObserver {
       if (event.kind === 'network') this.#checkVxlanIds(store, event.object);
     }
     if (event.kind === 'task') this.#checkTask(store, event.op, event.object, event.previous);
+    if (event.kind === 'volume') this.#noteVolume(event.op, event.object);
     if (event.kind === 'node' && event.previous?.Status.State !== event.object.Status.State)
       this.#trace.note(
         `node ${short(event.object.ID)} is ${event.object.Status.State} ${event.object.Status.Message ?? ''}`,
@@ -327,6 +338,11 @@ export class Invariants implements StoreObserver {
     if (isolationLimitMs(labels) !== undefined) this.#guarded.set(task.ID, slotKey(task));
   }
 
+  #noteVolume(op: StoreEvent['op'], { Spec, NodeID, Generation, IsReserved, Seen }: Volume): void {
+    const state = `on ${short(NodeID)}, generation ${Generation}${IsReserved ? ', reserved' : ''}`;
+    this.#trace.note(`volume ${Spec.Name} ${op === 'remove' ? 'removed' : `${state}, seen: ${Seen ?? 'no'}`}`);
+  }
+
   #noteTask(op: StoreEvent['op'], task: Task, previous: Task | undefined): void {
     const name = `task ${short(task.ID)} (${short(slotKey(task))})`;
     if (op === 'create') this.#trace.note(`${name} created, to be ${task.DesiredState}`);
@@ -390,6 +406,7 @@ export class Invariants implements StoreObserver {
    */
   containerStarted(machine: EngineHost, id: string): void {
     this.kinds?.started(machine, id);
+    this.volumes?.started(machine, id);
     const taskId = machine.engine.requests().get(id)?.labels[taskIdLabel] ?? '';
     const slot = this.#guarded.get(taskId);
     if (slot === undefined) return;

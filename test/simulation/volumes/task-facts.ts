@@ -1,0 +1,56 @@
+/**
+ * What the invariants of volumes know about a task, as of the entry that gave it a node. It is read from the service's
+ * spec without the product's rules, so that a mistake in those rules is found.
+ */
+import type { View } from '../../../manager/model/view.ts';
+import type { Service, Task } from '../../../proto/objects/objects.ts';
+import { overlapLabel, stickyLabel } from './applications.ts';
+
+export interface MountFacts {
+  readonly volume: string;
+  /** Names the data: the volume's name, or the slot where each slot keeps a copy of its own. */
+  readonly data: string;
+  readonly isWritable: boolean;
+  /** Whether a start of this task ties the data to its node. */
+  readonly claims: boolean;
+}
+
+export interface TaskFacts {
+  readonly id: string;
+  readonly service: string;
+  readonly slot: number | undefined;
+  readonly mounts: readonly MountFacts[];
+  /** Whether its service had one replica at most. */
+  readonly isSingle: boolean;
+  /** Whether it is placed without regard to its volumes: a cache, or any task before the managers are upgraded. */
+  readonly isFree: boolean;
+  readonly mayOverlap: boolean;
+}
+
+/** Undefined for a task without volumes. */
+export function factsOf(view: View, task: Task): TaskFacts | undefined {
+  const all = view.get('revision', task.RevisionID)?.Spec.TaskTemplate.ContainerSpec.Mounts ?? [];
+  const service = view.get('service', task.ServiceID);
+  if (!service || all.length === 0) return undefined;
+  const { Name, Labels } = service.Spec;
+  const sticky = Labels[stickyLabel];
+  const isFree = sticky === 'false' || (view.cluster()?.FeatureVersion ?? 1) < 2;
+  const isSingle = hasOneReplica(service);
+  const mounts = all.map(({ Source = '', ReadOnly }): MountFacts => {
+    const volume = Source.replace('{{.Task.Slot}}', String(task.Slot));
+    const isPerSlot = volume !== Source;
+    const isPinned = sticky === 'true' && !isPerSlot;
+    return {
+      volume,
+      data: isPinned ? `slot:${Name}.${task.Slot}` : volume,
+      isWritable: !ReadOnly,
+      claims: !isFree && !ReadOnly && (isSingle || isPerSlot || isPinned),
+    };
+  });
+  const mayOverlap = sticky === 'false' || Labels[overlapLabel] === 'true';
+  return { id: task.ID, service: Name, slot: task.Slot, mounts, isSingle, isFree, mayOverlap };
+}
+
+function hasOneReplica({ Spec: { Mode } }: Service): boolean {
+  return (Mode.Replicated?.Replicas ?? 1) <= 1;
+}

@@ -1,0 +1,154 @@
+/**
+ * Runs with volumes: starts their users and invariants, and finds the waits that only a user's command can end. Any
+ * other task that doesn't run in the end counts as a cluster that doesn't converge.
+ */
+import { latestFeatureVersion } from '../../../manager/model/feature-version.ts';
+import { reasonOf } from '../../../manager/model/task-reason.ts';
+import type { View } from '../../../manager/model/view.ts';
+import { isActive } from '../../../manager/orchestrator/slot/slot.ts';
+import type { Service } from '../../../proto/objects/objects.ts';
+import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { messageOf } from '../../../proto/runtime/errors.ts';
+import type { ClusterView } from '../cluster/cluster-view.ts';
+import { short } from '../invariants/invariants.ts';
+import { hasVolumes, stickyLabel } from './applications.ts';
+import { VolumeUsers } from './users.ts';
+import { type Count, VolumeInvariants } from './volume-invariants.ts';
+
+const checkEveryMs = 1_000;
+/** A user runs the command of a reason that has stayed the same for this time. */
+const patienceMs = 12_000;
+/** Simulated engines can't copy volumes, so the user assigns a volume where the reason says to move it. */
+const command = /"shoal volume (?:assign|move) (\S+) ([^\s"]+)/;
+
+export class Volumes {
+  readonly invariants: VolumeInvariants;
+  /** How often each case occurred, to see how much was checked. */
+  readonly counts: Record<string, number> = { runs: 1 };
+  /** The protocol version of the links between managers. */
+  linkVersion = latestFeatureVersion;
+  readonly #cluster: ClusterView;
+  readonly #users: VolumeUsers;
+  /** Since when each volume has been named in a reason. */
+  #waits = new Map<string, number>();
+
+  constructor(cluster: ClusterView) {
+    this.#cluster = cluster;
+    this.invariants = new VolumeInvariants(cluster, this.#count);
+    this.#users = new VolumeUsers(cluster, this.invariants, this.#count);
+  }
+
+  readonly #count: Count = (what) => {
+    this.counts[what] = (this.counts[what] ?? 0) + 1;
+  };
+
+  async start(): Promise<void> {
+    const { upgradeAfterMs } = this.#cluster.scope;
+    if (upgradeAfterMs !== undefined) await this.#beginWithEarlierRelease(upgradeAfterMs);
+    this.#users.start();
+  }
+
+  /**
+   * The first manager has raised the feature version while it was alone. It is set back, as in a cluster that an
+   * earlier release created, and the leader raises it again when all links have the latest version.
+   */
+  async #beginWithEarlierRelease(upgradeAfterMs: number): Promise<void> {
+    const { clock, trace } = this.#cluster;
+    const leader = this.#cluster.leader();
+    if (leader === undefined) return;
+    this.linkVersion = 1;
+    let isDone = false;
+    void this.#cluster
+      .ask(this.#cluster.machine(leader.machine), (manager) => {
+        const { ID: id } = manager.store.cluster()!;
+        return manager.propose([{ op: 'merge', kind: 'cluster', id, fields: { FeatureVersion: 1 } }]);
+      })
+      .then(() => this.#count('upgrades from a release without records'))
+      .catch((error: unknown) => trace.note(`the feature version stays: ${messageOf(error)}`))
+      .finally(() => {
+        isDone = true;
+      });
+    await this.#cluster.passUntil(() => isDone, 20_000);
+    clock.after(upgradeAfterMs, () => {
+      trace.note('all managers are upgraded');
+      this.linkVersion = latestFeatureVersion;
+    });
+  }
+
+  /** Called when the faults end. */
+  finish(): void {
+    this.#users.stop();
+    this.#answerSoon();
+  }
+
+  #answerSoon(): void {
+    this.#cluster.clock.after(checkEveryMs, () => {
+      const leader = this.#cluster.leader();
+      if (leader) this.#answer(leader.manager.store, leader.process.now());
+      this.#answerSoon();
+    });
+  }
+
+  #answer(view: View, now: number): void {
+    this.#users.correctImages(view);
+    const before = this.#waits;
+    this.#waits = new Map();
+    // While a node is away, the wait may end by itself.
+    if (
+      view.list('node').some(({ Status, Spec }) => Status.State !== 'ready' || Spec.Availability !== 'active')
+    )
+      return;
+    const nowMs = this.#cluster.clock.monotonicMs();
+    for (const [volume, { host, reason }] of awaitedVolumes(view, now)) {
+      const sinceMs = before.get(volume) ?? nowMs;
+      if (nowMs - sinceMs < patienceMs) {
+        this.#waits.set(volume, sinceMs);
+        continue;
+      }
+      this.#cluster.trace.note(`user reads: ${reason}`);
+      this.#users.endWait(volume, host);
+    }
+  }
+
+  /** What differs from the desired state of a job with volumes; undefined for other services. */
+  differences(view: View, service: Service): string[] | undefined {
+    if (!hasVolumes(service) || !service.Spec.Mode.ReplicatedJob) return undefined;
+    const isDone = view
+      .find('task', 'service', service.ID)
+      .some(
+        ({ JobIteration, Status }) =>
+          JobIteration?.Index === service.JobStatus?.JobIteration.Index && Status.State === 'complete',
+      );
+    return isDone ? [] : [`job ${service.Spec.Name} has not completed`];
+  }
+
+  /** The containers that run on a wrong copy, the data that is still unprotected, and the reasons of waiting tasks. */
+  unsettled(view: View): string[] {
+    const waiting = view
+      .list('task')
+      .filter(
+        (task) => isActive(task) && task.Status.State === 'pending' && task.Status.Err?.includes('volume'),
+      );
+    return [
+      ...this.invariants.differences(view),
+      ...waiting.map((task) => `task ${short(task.ID)} waits: ${task.Status.Err}`),
+    ];
+  }
+}
+
+/** The volumes for which the reason of a waiting task names a command, with that reason. A cache never waits. */
+function awaitedVolumes(view: View, now: number) {
+  const awaited = new Map<string, { host: string; reason: string }>();
+  for (const task of view.list('task')) {
+    if (
+      !isActive(task) ||
+      isTerminal(task.Status.State) ||
+      view.get('service', task.ServiceID)?.Spec.Labels[stickyLabel] === 'false'
+    )
+      continue;
+    const reason = reasonOf(view, task, now);
+    const [, volume, host] = command.exec(reason) ?? [];
+    if (volume && host) awaited.set(volume, { host, reason });
+  }
+  return awaited;
+}
