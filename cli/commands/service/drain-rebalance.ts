@@ -8,7 +8,7 @@ import { delay } from '../../../proto/runtime/runtime.ts';
 import type { Context } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import { moveVolumesAway } from '../volume/volume-move.ts';
-import { warnOfWaitingServices } from '../volume/volume-notes.ts';
+import { requireSomeCanLeave, warnOfWaitingServices } from '../volume/volume-notes.ts';
 
 const pollIntervalMs = 250;
 /** Reasons shown for one service's tasks. */
@@ -46,14 +46,14 @@ export function addDrain(node: Command, context: Context): void {
         await client.post(`/nodes/${found.ID}/update`, spec, { version: String(found.Version.Index) });
         return found.ID;
       });
-      await warnOfWaitingServices(client, id);
-      if (flags.wait) await waitUntilEmpty(context, id);
+      await warnOfWaitingServices(client, id, flags.now);
+      if (flags.wait) await waitUntilEmpty(context, id, flags.now === true);
       print(name);
     });
 }
 
 /** Waits until a node has no tasks. Prints those that are left, and their reasons, on standard error when they change. */
-async function waitUntilEmpty(context: Context, nodeId: string): Promise<void> {
+async function waitUntilEmpty(context: Context, nodeId: string, isAtOnce: boolean): Promise<void> {
   const client = context.client();
   let printed = '';
   for (;;) {
@@ -66,6 +66,7 @@ async function waitUntilEmpty(context: Context, nodeId: string): Promise<void> {
     const text = lines.join('\n');
     if (text !== printed) printNote(text);
     printed = text;
+    if (!isAtOnce) await requireSomeCanLeave(client, nodeId, left);
     await delay(context.clock, pollIntervalMs);
   }
 }

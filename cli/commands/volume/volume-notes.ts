@@ -1,6 +1,10 @@
 /** What commands about nodes and tasks say about volumes. They succeed without it, for example with an older daemon. */
-import { type ListedVolume, userName } from '../../../proto/api/volumes.ts';
+
+import { type ListedVolume, type ListedVolumeUser, userName } from '../../../proto/api/volumes.ts';
+import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { groupBy } from '../../../proto/runtime/grouping.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
@@ -11,24 +15,69 @@ function volumesWith(client: ApiClient, ...filters: string[]): Promise<ListedVol
   return getVolumes(client, { filters: filterQuery(filters) }).catch(() => []);
 }
 
-/** Names the services that can't leave a node that is being drained. */
-export async function warnOfWaitingServices(client: ApiClient, nodeId: string): Promise<void> {
-  const volumes = await volumesWith(client, `node=${nodeId}`);
-  const uses = volumes.flatMap(({ Name, Users }) =>
-    Users.filter(({ IsBound }) => IsBound).map((user) => ({ user: userName(user), Name })),
+/** A service, or one of its slots, that runs only on a node because of these volumes. */
+interface BoundUser extends ListedVolumeUser {
+  readonly volumes: readonly ListedVolume[];
+  /** Its label tells a drain to stop no task before a replacement runs. */
+  readonly staysOnDrain: boolean;
+}
+
+async function boundUsers(client: ApiClient, nodeId: string): Promise<BoundUser[]> {
+  const uses = (await volumesWith(client, `node=${nodeId}`)).flatMap((volume) =>
+    volume.Users.filter(({ IsBound }) => IsBound).map((user) => ({ user, volume })),
   );
-  if (uses.length === 0) return;
-  const { Node } = volumes[0]!;
-  const users = new Set(uses.map(({ user }) => user));
+  if (uses.length === 0) return [];
+  const filters = filterQuery(['label=shoal.drain=start-first']);
+  const staying = await client.get<Service[]>('/services', { filters }).catch(() => []);
+  return [...groupBy(uses, ({ user }) => userName(user)).values()].map((own) => ({
+    ...own[0]!.user,
+    volumes: own.map(({ volume }) => volume),
+    staysOnDrain: staying.some(({ ID }) => ID === own[0]!.user.ServiceID),
+  }));
+}
+
+/** Names the services that can't leave a node that is being drained. `isAtOnce`: the drain stops all tasks. */
+export async function warnOfWaitingServices(
+  client: ApiClient,
+  nodeId: string,
+  isAtOnce = false,
+): Promise<void> {
+  const users = await boundUsers(client, nodeId);
+  if (users.length === 0) return;
+  const { Node } = users[0]!.volumes[0]!;
   for (const user of users) {
-    const names = uses.filter((use) => use.user === user).map(({ Name }) => Name);
-    const reason = names.every(isSlotPin)
-      ? 'it is pinned to that node'
-      : `its ${names.length === 1 ? 'volume' : 'volumes'} ${names.join(', ')} ${names.length === 1 ? 'is' : 'are'} there`;
-    printNote(`Warning: ${user} does not run while node ${Node} is drained, because ${reason}.`);
+    const names = user.volumes.map(({ Name }) => Name);
+    const subject = names.length === 1 ? `its volume ${names[0]} is` : `its volumes ${names.join(', ')} are`;
+    const reason = names.every(isSlotPin) ? 'it is pinned to that node' : `${subject} there`;
+    const effect =
+      user.staysOnDrain && !isAtOnce
+        ? `keeps running on node ${Node} (shoal.drain=start-first)`
+        : `does not run while node ${Node} is drained`;
+    printNote(`Warning: ${userName(user)} ${effect}, because ${reason}.`);
   }
   printNote(
-    `To run ${users.size === 1 ? 'it' : 'them'} on other nodes: shoal node drain ${Node} --move-volumes`,
+    `To run ${users.length === 1 ? 'it' : 'them'} on other nodes: shoal node drain ${Node} --move-volumes`,
+  );
+}
+
+/** Throws when only tasks are left on a drained node that will never leave it, so that waiting would not end. */
+export async function requireSomeCanLeave(
+  client: ApiClient,
+  nodeId: string,
+  left: readonly Task[],
+): Promise<void> {
+  // A task has a reason once the leader has seen the drain.
+  if (!left.every(({ DesiredState, Status }) => DesiredState === 'running' && Status.Err)) return;
+  const users = (await boundUsers(client, nodeId)).filter(
+    ({ staysOnDrain, volumes }) =>
+      staysOnDrain && !volumes.some(({ Operation }) => Operation?.Kind === 'move'),
+  );
+  const stays = (task: Task) =>
+    users.some(({ ServiceID, Slot = task.Slot }) => ServiceID === task.ServiceID && Slot === task.Slot);
+  if (!left.every(stays)) return;
+  throw new ShoalError(
+    'failed-precondition',
+    `the node is drained, but not empty: ${users.map(userName).join(', ')} can run only there, and shoal.drain=start-first stops no task without a replacement. Add --move-volumes to move them, or --now to stop them`,
   );
 }
 

@@ -50,14 +50,23 @@ volumes: {data: {}}`;
     assert.equal((await run('volume rm --force shop_data')).status, 0);
   });
 
-  it('drain --wait warns of the service that waits, and returns', async () => {
+  it('drain --wait names the services that wait or stay, and does not wait for them forever', async () => {
     await out('volume assign shop_data w1 --empty');
     await stack('deploy --detach');
+    await out(
+      'service create -q --name reader --drain start-first --mount source=shop_data,target=/data,ro db:1',
+    );
     await runsOn('w1');
     const { status, stderr } = await run('node drain --wait w1');
-    assert.equal(status, 0);
-    assert.match(stderr, /shop_db does not run while node w1 is drained/);
+    assert.match(
+      stderr,
+      /shop_db does not run while node w1 is drained.*\n.*reader keeps running on node w1/,
+    );
+    assert.match(stderr, /not empty: reader can run only there.*--now/);
+    assert.equal(status, 1);
     assert.match(await out('service why shop_db'), /volume shop_data is on node w1, which is drained/);
+    await out('service rm reader');
+    await out('node drain --wait w1');
   });
 
   it('ls answers without a node that is gone, node rm names its volumes, and assign ends the wait', async () => {
