@@ -36,6 +36,11 @@ describe('cli: flags of service create and update', () => {
     });
   });
 
+  it('--volume-sticky and --volume-overlap set their labels', async () => {
+    const { Labels } = await create({ volumeSticky: 'false', volumeOverlap: 'true' });
+    assert.deepEqual(Labels, { 'shoal.volume.sticky': 'false', 'shoal.volume.overlap': 'true' });
+  });
+
   it('options of the container', async () => {
     const spec = await create(
       {

@@ -24,6 +24,7 @@ const seconds: Readonly<Record<string, number>> = {
   'conformance/docker-cli/coverage': 25,
   'cli/daemon/daemon': 20,
   'cli/terminal': 20,
+  'cli/volume/cluster': 20,
   'cli/usage-error': 20,
   'deploy/demo': 20,
   'manager/raft/transport/transport': 20,
