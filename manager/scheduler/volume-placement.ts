@@ -2,9 +2,11 @@
  * The scheduler's part in volumes. In: tasks that claim volumes, and where they are placed. Out: the nodes that such a
  * task may or should use, and the records of new volumes, which are stored in the entry that assigns their first task.
  */
+
 import type { NewId, NodeId } from '../../proto/objects/ids.ts';
-import { type ClusterNode, stackLabel, type Task } from '../../proto/objects/objects.ts';
+import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../proto/options/placement-constraint.ts';
+import { stackOfVolume } from '../model/access/ownership.ts';
 import type { Change } from '../model/change.ts';
 import { canStore } from '../model/feature-version.ts';
 import type { View } from '../model/view.ts';
@@ -51,7 +53,7 @@ export class VolumePlacement {
   }
 
   /** To be called when a task of the group was placed. */
-  reserve({ volumes, spec }: TaskGroup, node: ClusterNode): void {
+  reserve({ volumes }: TaskGroup, node: ClusterNode): void {
     const view = this.#view;
     for (const name of volumes) {
       if (this.#reservations.has(name) || volumeNamed(view, name)) continue;
@@ -59,7 +61,7 @@ export class VolumePlacement {
       if (candidatesFor(view, name).length > 1) continue;
       this.#reservations.set(name, node.ID);
       if (!canStore(view, 'volume')) continue;
-      const volume = newVolume(this.#newId(), name, spec.Labels[stackLabel], node);
+      const volume = newVolume(this.#newId(), name, stackOfVolume(view, name), node);
       this.changes.push({ op: 'create', kind: 'volume', object: { ...volume, IsReserved: true } });
     }
   }

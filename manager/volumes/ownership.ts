@@ -3,18 +3,14 @@
  * volumes that tasks already use, the end of reservations, and the eviction of tasks that must not use a volume where
  * they are. A key is a volume's name. Pure.
  */
+
 import type { NewId, VolumeId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
-import {
-  type ClusterNode,
-  type Service,
-  stackLabel,
-  type Task,
-  type Volume,
-} from '../../proto/objects/objects.ts';
+import type { ClusterNode, Service, Task, Volume } from '../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal } from '../../proto/objects/task-state.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { isSlotPin } from '../../proto/options/volume-mounts.ts';
+import { stackOfVolume } from '../model/access/ownership.ts';
 import type { Change } from '../model/change.ts';
 import { canStore } from '../model/feature-version.ts';
 import { nothing, type Reconciler } from '../model/reconciler-interface.ts';
@@ -24,7 +20,7 @@ import { claimsOfTask, mayClaim, possibleClaims, volumeNamed } from '../model/vo
 import { copyOn, evidenceOn, nodesWithData } from '../model/volumes/copies.ts';
 import { lastUses, reservationState, tasksOfFollowers } from '../model/volumes/last-use.ts';
 import { newVolume } from '../model/volumes/records.ts';
-import { followersOf, liveTasksOf, usersOf } from '../model/volumes/users.ts';
+import { liveTasksOf, usersOf } from '../model/volumes/users.ts';
 import { refusalOn } from '../model/volumes/wait-reasons.ts';
 
 const noKeys: readonly string[] = [];
@@ -90,8 +86,7 @@ function adopt(view: View, name: string, newId: NewId): Change[] {
   const uses = lastUses(view, name);
   const node = view.get('node', uses[0]?.nodeId);
   if (!node || uses.some(({ nodeId }) => nodeId !== node.ID)) return [];
-  const stack = followersOf(view, name)[0]?.service.Spec.Labels[stackLabel];
-  const volume = newVolume(newId<VolumeId>(), name, stack, node);
+  const volume = newVolume(newId<VolumeId>(), name, stackOfVolume(view, name), node);
   const isUsed = uses.some(({ isCertain }) => isCertain);
   return [{ op: 'create', kind: 'volume', object: isUsed ? volume : { ...volume, IsReserved: true } }];
 }

@@ -6,7 +6,7 @@ import { reasonOf } from '../../../manager/model/task-reason.ts';
 import { liveTasksOf } from '../../../manager/model/volumes/users.ts';
 import { planImport } from '../../../manager/stack/cluster-import.ts';
 import type { NewId } from '../../../proto/objects/ids.ts';
-import type { Mount, Volume } from '../../../proto/objects/objects.ts';
+import { type Mount, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
 import { makeNode, makeSpec } from '../orchestrator/world/objects.ts';
 import { mount, VolumeWorld } from './volume-world.ts';
 
@@ -267,6 +267,15 @@ describe('manager/volumes/ownership', () => {
         /volume x is on node n1, but volume y is on node n2.*"shoal volume move y n1"/,
       );
     });
+  });
+
+  it('records a volume for the stack that its name belongs to, whoever mounts it first', () => {
+    const inStack = (name: string) => ({ Labels: { [stackLabel]: name } });
+    world
+      .add('shop_web', [], inStack('shop'))
+      .add('tools_dump', [mount('shop_db')], inStack('tools'))
+      .run();
+    assert.equal(world.volume('shop_db')?.Spec.Labels[stackLabel], 'shop');
   });
 
   it('keeps the owner when the service scales up', () => {
