@@ -2,10 +2,12 @@
  * Upgrades a cluster from the previous release host by host, by the steps of docs/upgrade.md, while a service answers
  * requests, tasks look up names and clients change the cluster. The cluster has users, a secret and autolock. No request and no change may fail, and no container may be restarted.
  */
+
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type { InspectedVolume } from '../../../proto/api/volumes.ts';
 import { daemonVersionLabel } from '../../../proto/objects/node-labels.ts';
 import type { Cluster, Config } from '../../../proto/objects/objects.ts';
 import { makeRequest } from '../../../proto/pki/x509.ts';
@@ -88,6 +90,17 @@ describe('lab: an upgrade from the previous release', function () {
     });
     await create(first, 'early', ...lookingUp);
     await waitForRunning(first, 'early', lab.hosts.length);
+    await create(
+      first,
+      'db',
+      '--mount',
+      'source=data,target=/data',
+      '--init',
+      'busybox:lab',
+      'sleep',
+      '9999',
+    );
+    await waitForRunning(first, 'db', 1);
   });
 
   after(async () => {
@@ -267,6 +280,11 @@ describe('lab: an upgrade from the previous release', function () {
     await waitFor('the containers of the removed service to end', boundMs, async () =>
       (await Promise.all(lab.hosts.map((host) => containerOf(host, 'late')))).every((id) => id === ''),
     );
+    const [db] = await runningTasks(managers[0]!, 'db');
+    await waitFor('the volume of the running task to be recorded', boundMs, async () => {
+      const { NodeID, Copies } = await clientOf(managers[0]!).get<InspectedVolume>('/swarm/volumes/data');
+      return NodeID === db!.NodeID && Copies.map(({ Status }) => Status).join() === 'current';
+    });
     assert.deepEqual(await fingerprints(), before);
     const nodes = await nodesSeenBy(managers[0]!);
     const versions = nodes.map(({ Description }) => Description.Engine.Labels?.[daemonVersionLabel]);
