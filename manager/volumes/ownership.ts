@@ -16,7 +16,13 @@ import { canStore } from '../model/feature-version.ts';
 import { nothing, type Reconciler } from '../model/reconciler-interface.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
-import { claimsOfTask, mayClaim, possibleClaims, volumeNamed } from '../model/volumes/claims.ts';
+import {
+  claimsOfTask,
+  mayClaim,
+  possibleClaims,
+  volumeNamed,
+  volumesOfTask,
+} from '../model/volumes/claims.ts';
 import { copyOn, evidenceOn, nodesWithData } from '../model/volumes/copies.ts';
 import { lastUses, reservationState, tasksOfFollowers } from '../model/volumes/last-use.ts';
 import { newVolume } from '../model/volumes/records.ts';
@@ -154,8 +160,11 @@ function evictions(view: View, volume: Volume): Change[] {
     (task) => task.NodeID !== volume.NodeID && mayRun(task) && claimsOfTask(view, task).includes(Name),
   );
   const held = volume.Operation?.StopsUsers ? liveTasksOf(view, volume).filter(mayRun) : [];
+  // Several volumes are reconciled in one entry, which is refused if it updates a task twice.
+  const isFirstToRefuse = (task: Task) =>
+    volumesOfTask(view, task).find((one) => refusalOn(view, one, task.NodeID))?.ID === volume.ID;
   return [...elsewhere, ...held]
-    .filter(({ Private }) => !Private.Eviction)
+    .filter((task) => !task.Private.Eviction && isFirstToRefuse(task))
     .map((task) => {
       const Eviction = { Reason: refusalOn(view, volume, task.NodeID)!, isForVolume: true as const };
       return { op: 'update', kind: 'task', object: { ...task, Private: { ...task.Private, Eviction } } };

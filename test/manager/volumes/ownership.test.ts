@@ -375,6 +375,20 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual(world.run().nodes('next'), ['n1']);
     });
 
+    it('stops a task once when two of its volumes are held together', () => {
+      world.add('both', [mount('one'), mount('two')]).run();
+      const Operation = {
+        ID: 'o',
+        Kind: 'move',
+        StartedAt: '',
+        Description: 'held',
+        StopsUsers: true,
+      } as const;
+      const volumes = ['one', 'two'].map((name) => ({ ...world.volume(name)!, Operation }));
+      world.apply(volumes.map((object) => ({ op: 'update', kind: 'volume', object })));
+      assert.deepEqual(world.run().nodes('both'), []);
+    });
+
     it('stops the users for an operation and starts them afterwards, whatever their restart policy', () => {
       database({ TaskTemplate: { RestartPolicy: { Condition: 'none' } } });
       const set = (object: Volume) => world.apply([{ op: 'update', kind: 'volume', object }]);
