@@ -77,8 +77,12 @@ export interface TransferRequests {
       /** Files with several names are removed first, and so copied again. */
       readonly dropsHardLinks?: boolean;
     };
-    /** As count-hard-links; absent when the links are known to be those of the source. */
-    response: { readonly hardLinks?: number };
+    response: {
+      /** As count-hard-links; absent when the links are known to be those of the source. */
+      readonly hardLinks?: number;
+      /** rsync's message when the connection ended before the pass was complete. */
+      readonly interruption?: string;
+    };
     progress: { readonly bytes: number };
   };
   /** The number of names that files have beyond their first. */

@@ -1,4 +1,5 @@
 /** All benches. */
+
 import type { Bench } from './bench-options.ts';
 import { convergence } from './convergence.ts';
 import { dashboard } from './dashboard/dashboard.ts';
@@ -15,6 +16,7 @@ import { idle } from './scale/idle.ts';
 import { scheduler } from './scheduler.ts';
 import { soak } from './soak/soak.ts';
 import { startup } from './startup.ts';
+import { volumes } from './volumes/volumes.ts';
 
 export const benches: readonly Bench[] = [
   startup,
@@ -32,4 +34,5 @@ export const benches: readonly Bench[] = [
   agents,
   idle,
   soak,
+  volumes,
 ];

@@ -63,6 +63,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/upgrade/feature-version': { seconds: 94 },
   'lab/upgrade/rolling-upgrade': { seconds: 150 },
   'lab/volumes/ownership': { seconds: 145 },
+  'lab/volumes/moves': { seconds: 120 },
   'lab/packages/installations': { seconds: 192 },
   'lab/services/autoscale': { seconds: 118 },
   'lab/services/rollout-load': { seconds: 134, needsQuiet: true },

@@ -81,7 +81,10 @@ export interface ReceiveOptions {
   readonly signal: AbortSignal;
 }
 
-/** Makes `directory`, with its own owner and mode, equal to the sender's. 'unavailable' when the connection breaks. */
+/**
+ * Makes `directory`, with its own owner and mode, equal to the sender's. Resolves with rsync's message when the
+ * connection ended too early.
+ */
 export async function receiveDirectory(directory: string, connection: Duplex, options: ReceiveOptions) {
   const { isFinal, isInPlace, signal } = options;
   const args = [
@@ -98,10 +101,10 @@ export async function receiveDirectory(directory: string, connection: Duplex, op
   connection.pipe(extra).pipe(connection);
   whenClosed(connection, () => extra.unpipe().end().resume());
   const exit = await exited.finally(() => connection.unpipe().end().resume());
-  if (exit.code === 0 || (!isFinal && isOfRunningWriter(exit))) return;
+  if (exit.code === 0 || (!isFinal && isOfRunningWriter(exit))) return undefined;
   if (isDiskFull(exit) || !interruptedCodes.has(exit.code) || /@ERROR/.test(exit.errors))
     throw failureOf('rsync', exit);
-  throw new ShoalError('unavailable', `the copy was interrupted (${failureOf('rsync', exit).message})`);
+  return failureOf('rsync', exit).message;
 }
 
 /** Files that vanish or shrink while they are read are left to the final pass. The receiver's own errors would stay. */

@@ -152,16 +152,20 @@ class Transfers {
     await this.source(source);
   }
 
-  async receiveCopy(request: Request<'receive-copy'>, call: Call): Promise<{ hardLinks?: number }> {
+  async receiveCopy(
+    request: Request<'receive-copy'>,
+    call: Call,
+  ): Promise<TransferRequests['receive-copy']['response']> {
     const { staging, channel, isFinal, dropsHardLinks = false } = request;
     const directory = await this.stagingDirectory(staging);
     if (dropsHardLinks) await dropHardLinks(directory, call.signal);
     const hadNoLinks = this.#withoutLinks.delete(staging) || dropsHardLinks || (await isEmpty(directory));
-    await this.#connected(channel, call, (connection, signal) =>
+    const interruption = await this.#connected(channel, call, (connection, signal) =>
       this.#whileFlushing(directory, signal, () =>
         receiveDirectory(directory, connection, { isFinal, isInPlace: hadNoLinks, signal }),
       ),
     );
+    if (interruption !== undefined) return { interruption };
     if (isFinal && hadNoLinks) return {};
     const hardLinks = await countHardLinks(directory, call.signal);
     if (hardLinks > 0) return { hardLinks };
@@ -201,11 +205,11 @@ class Transfers {
   }
 
   /** Runs `work` with the channel's connection, and reports how many bytes it has carried. */
-  async #connected(
+  async #connected<T>(
     channel: TransferChannel,
     { signal, progress }: Call,
-    work: (connection: Duplex, signal: AbortSignal) => Promise<void>,
-  ): Promise<void> {
+    work: (connection: Duplex, signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
     const { clock, identity } = this.#context;
     const connection = await openTransfer(channel, { identity: identity(), clock, signal });
     let timer: Timer | undefined;
@@ -216,7 +220,7 @@ class Transfers {
     };
     if (progress) report();
     try {
-      await work(connection, signal);
+      return await work(connection, signal);
     } catch (error) {
       connection.destroy();
       throw error;
@@ -229,7 +233,7 @@ class Transfers {
    * Writes to the disk while data still arrives. The last flush is then short, and a manager's log on the same disk
    * never waits behind gigabytes.
    */
-  async #whileFlushing(directory: string, signal: AbortSignal, work: () => Promise<void>): Promise<void> {
+  async #whileFlushing<T>(directory: string, signal: AbortSignal, work: () => Promise<T>): Promise<T> {
     const { clock } = this.#context;
     let isDone = false;
     const flush = async (): Promise<void> => {
@@ -239,7 +243,7 @@ class Transfers {
     };
     let timer = clock.after(flushIntervalMs, flush);
     try {
-      await work();
+      return await work();
     } finally {
       isDone = true;
       timer.cancel();

@@ -14,7 +14,7 @@ import { replaceData, requireNoOtherContainer } from './replace-data.ts';
 /** Much may have changed during a pass that took longer, so another one shortens the time without tasks. */
 const longPassMs = 30_000;
 const maxLivePasses = 3;
-const otherEndMs = 2_000;
+const sourceWaitMs = 2_000;
 
 type Run = OperationRun<MoveOperation>;
 
@@ -97,33 +97,27 @@ function copy(run: Run, volume: Volume, staging: string, { text, totalBytes, ...
     const { signal } = ended;
     const onProgress = ({ bytes }: { bytes: number }) =>
       run.report({ Text: text, Bytes: bytes, ...(totalBytes && { TotalBytes: totalBytes }) });
-    const ends = [
-      run.requestOnce(Target, 'receive-copy', { staging, channel, ...pass }, { signal, onProgress }),
-      run.requestOnce(
-        Source,
-        'send-copy',
-        { ...sourceOf(volume), channel, isFinal: pass.isFinal },
-        { signal },
-      ),
-    ] as const;
+    const received = run.requestOnce(
+      Target,
+      'receive-copy',
+      { staging, channel, ...pass },
+      { signal, onProgress },
+    );
+    const source = { ...sourceOf(volume), channel, isFinal: pass.isFinal };
+    const sent = run.requestOnce(Source, 'send-copy', source, { signal });
     try {
-      return (await Promise.all(ends))[0];
-    } catch (error) {
-      throw await causeOf(run, error, ends);
+      const result = await Promise.race([received, sent.then(() => received)]);
+      if (result.interruption === undefined) return await sent.then(() => result);
+      // The source may know why, unless it is cut off from the relay.
+      await within(run.context.clock, sourceWaitMs, sent);
+      throw new ShoalError(
+        'unavailable',
+        `the copy to node ${run.nodeName(Target)} was interrupted: ${result.interruption}`,
+      );
     } finally {
       ended.abort();
     }
   });
-}
-
-/** When one end fails, the other only sees its connection close, and may report that first. */
-async function causeOf(run: Run, first: unknown, ends: readonly Promise<unknown>[]): Promise<unknown> {
-  const isConsequence = (error: unknown) => error instanceof ShoalError && error.code === 'unavailable';
-  if (!isConsequence(first)) return first;
-  const failures: unknown[] = [];
-  const settled = Promise.all(ends.map((end) => end.catch((error: unknown) => failures.push(error))));
-  await within(run.context.clock, otherEndMs, settled);
-  return failures.find((error) => !isConsequence(error)) ?? first;
 }
 
 /** Through a manager that is one of the two nodes, the data crosses the network only once. */

@@ -10,7 +10,7 @@ import type { VolumeId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { Volume } from '../../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
-import { untilAborted } from '../../../../proto/runtime/runtime.ts';
+import { type Clock, untilAborted, within } from '../../../../proto/runtime/runtime.ts';
 import {
   type ImportOperation,
   operationHeader,
@@ -26,6 +26,8 @@ import { type ArchiveStart, exportChange, importChange } from './archive-plan.ts
 import { cancelOperation } from './moves.ts';
 import { volumeNameOf } from './volume-lookup.ts';
 
+const outcomeWaitMs = 3_000;
+
 /** Must come before the middleware that limits and reads other requests' bodies. */
 export function volumeArchiveRoutes(host: ApiHost): Router {
   const routes = Router();
@@ -35,7 +37,7 @@ export function volumeArchiveRoutes(host: ApiHost): Router {
     const node = query(request, 'node') ? lookupNode(cluster, query(request, 'node')) : undefined;
     const options = { node, isForced: strictFlag(request, 'force'), newId: idMaker(host)<VolumeId>() };
     await streamResponse(response, async (stream) => {
-      const transfer = new ClientTransfer(cluster, start.id, stream);
+      const transfer = new ClientTransfer(cluster, host.clock, start.id, stream);
       const started = await transfer.run(
         () => importChange(cluster.store, start, options),
         (socket) => upload(request, socket, transfer),
@@ -49,7 +51,7 @@ export function volumeArchiveRoutes(host: ApiHost): Router {
     const start = startOf(host, cluster, request);
     const options = { stopsUsers: strictFlag(request, 'stop'), isLive: strictFlag(request, 'live') };
     await streamResponse(response, async (stream) => {
-      const transfer = new ClientTransfer(cluster, start.id, stream);
+      const transfer = new ClientTransfer(cluster, host.clock, start.id, stream);
       await transfer.run(
         () => exportChange(cluster.store, start, options),
         async (socket) => {
@@ -89,11 +91,13 @@ class ClientTransfer {
   /** Resolves when the operation has succeeded, and rejects with its error. */
   ended: Promise<void> = Promise.resolve();
   readonly #cluster: ManagedCluster;
+  readonly #clock: Clock;
   readonly #id: string;
   readonly #stream: ResponseStream;
   #volumeId: VolumeId | undefined;
 
-  constructor(cluster: ManagedCluster, id: string, stream: ResponseStream) {
+  constructor(cluster: ManagedCluster, clock: Clock, id: string, stream: ResponseStream) {
+    this.#clock = clock;
     this.#cluster = cluster;
     this.#id = id;
     this.#stream = stream;
@@ -120,9 +124,9 @@ class ClientTransfer {
       await carry(await this.during(connected));
     } catch (error) {
       // The node's own error says more than that of the connection that it closed.
-      if (this.#stream.signal.aborted) await cancelOperation(cluster, this.#id).catch(() => {});
-      else await this.ended;
-      throw error;
+      const cause = await within(this.#clock, outcomeWaitMs, this.ended).catch((failure: unknown) => failure);
+      await cancelOperation(cluster, this.#id).catch(() => {});
+      throw cause ?? error;
     }
     const { Target } = Operation as ImportOperation;
     const node = cluster.store.get('node', Target);

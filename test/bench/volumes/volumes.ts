@@ -1,0 +1,249 @@
+/**
+ * Moves a volume between two workers, through their manager, on links of 1 Gbit/s. The peer is what users do without
+ * Shoal: stop the service, copy with plain rsync (no TLS, no flush, no verification), and start it.
+ */
+import { spawnSync } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import type { InspectedVolume } from '../../../proto/api/volumes.ts';
+import { clientOf, formCluster, tasksOf } from '../../lab/cluster.ts';
+import { type Lab, type LabHost, labMissing, waitFor } from '../../lab/lab.ts';
+import { create, serviceOf, waitForRunning } from '../../lab/requests.ts';
+import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
+import { labUp } from '../measured-cluster.ts';
+import { type Metric, ownMetric } from '../report.ts';
+
+/** Of 1 MB each, in directories of 100. */
+const largeFiles = sized(2_000, 100);
+/** Of 1 KB each, in directories of 1,000. */
+const smallFiles = sized(200_000, 2_000);
+const defaultRuns = 3;
+const rsyncPort = 873;
+const boundMs = 900_000;
+
+/**
+ * The longest gap between the times in `beats` is the time without the service. It rewrites 1 % of the files when it is
+ * told to stop, so that no pass before the last one can have copied them.
+ */
+const service = `
+  trap 'for file in /data/*/f00; do head -c 1000000 /dev/urandom > $file; done; exit 0' TERM
+  while :; do read now rest < /proc/uptime; echo $now >> /data/beats; sleep 0.05; done`;
+
+export const volumes: Bench = {
+  name: 'volumes',
+  description: 'moves of 2 GB and of 200,000 files at 1 Gbit/s: time, downtime, memory; peer: plain rsync',
+  missing: () => labMissing() ?? (spawnSync('rsync', ['--version']).error ? 'it needs rsync' : undefined),
+  run: measure,
+};
+
+async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metric[]> {
+  const lab = await labUp(3);
+  try {
+    const cluster = new MovingCluster(lab);
+    await cluster.start();
+    const since = String(Math.floor(Date.now() / 1000));
+    const growth = watchMemory(lab.hosts);
+    const samples = { ours: [] as Sample[], peer: [] as Sample[] };
+    for (let run = 1; run <= (runs ?? defaultRuns); run += 1) {
+      for (const side of withPeer ? (['peer', 'ours'] as const) : (['ours'] as const)) {
+        const sample = await cluster.withDowntime(() =>
+          side === 'ours' ? cluster.move('data') : cluster.stopCopyStart(),
+        );
+        samples[side].push(sample);
+        progress(
+          `run ${run}, ${side}: ${sample.seconds.toFixed(1)} s, down for ${sample.downtime.toFixed(1)} s`,
+        );
+      }
+    }
+    const largeGrowth = growth();
+    progress(`creating and moving ${smallFiles} files`);
+    await cluster.createSmallFiles();
+    const smallSeconds = await cluster.move('small');
+    const compared = (name: string, field: keyof Sample, atMost: number): Metric => {
+      const [ours, peer] = [samples.ours, samples.peer].map((side) => side.map((sample) => sample[field]));
+      return { name, unit: 's', ours: ours!, peer: peer!, limit: { kind: 'ratio', atMost } };
+    };
+    return [
+      compared('move-time', 'seconds', 1.5),
+      compared('downtime', 'downtime', 0.3333),
+      ownMetric('memory-growth', 'MB', largeGrowth, 100),
+      ownMetric('many-files-move-time', 's', [smallSeconds]),
+      ownMetric('many-files-memory-growth', 'MB', growth(), 100),
+      ownMetric('nodes-marked-down', 'nodes', [await cluster.markedDown(since)], 0),
+    ];
+  } finally {
+    await lab.down();
+  }
+}
+
+interface Sample {
+  readonly seconds: number;
+  readonly downtime: number;
+}
+
+/** The result says by how many MB the peak of each daemon's resident memory has exceeded its present size. */
+function watchMemory(hosts: readonly LabHost[]): () => number[] {
+  const megabytes = (host: LabHost, field: string) =>
+    host
+      .shoaldPids()
+      .map((pid) =>
+        Number(new RegExp(`${field}:\\s*(\\d+)`).exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]),
+      )
+      .reduce((sum, kibibytes) => sum + (kibibytes * 1024) / 1e6, 0);
+  // This resets the peak.
+  for (const pid of hosts.flatMap((host) => host.shoaldPids())) writeFileSync(`/proc/${pid}/clear_refs`, '5');
+  const before = hosts.map((host) => megabytes(host, 'VmRSS'));
+  return () => hosts.map((host, at) => megabytes(host, 'VmHWM') - before[at]!);
+}
+
+async function secondsOf(work: () => Promise<unknown>): Promise<number> {
+  const startedMs = performance.now();
+  await work();
+  return (performance.now() - startedMs) / 1000;
+}
+
+class MovingCluster {
+  readonly #lab: Lab;
+  readonly #manager: LabHost;
+  /** The owner of the volume `data`, and the other worker. */
+  #workers: [LabHost, LabHost];
+
+  constructor(lab: Lab) {
+    this.#lab = lab;
+    this.#manager = lab.host(1);
+    this.#workers = [lab.host(2), lab.host(3)];
+  }
+
+  async start(): Promise<void> {
+    await this.#lab.allow(rsyncPort);
+    for (const host of this.#lab.hosts)
+      await host.exec('tc', ...'qdisc add dev eth0 root tbf rate 1gbit burst 1mb latency 20ms'.split(' '));
+    await formCluster(this.#lab, 1);
+    for (const host of this.#workers) {
+      const config = join(dirname(host.dataDir), 'rsyncd.conf');
+      writeFileSync(
+        config,
+        `[volumes]\npath = ${dirname(dirname(directoryOf(host, 'data')))}\nuid = 0\ngid = 0\n`,
+      );
+      await host.exec(
+        'sh',
+        '-c',
+        `rsync --daemon --config=${config} --log-file=/dev/null </dev/null >/dev/null 2>&1`,
+      );
+    }
+    await this.#createVolume(
+      'data',
+      largeFiles / 100,
+      'head -c 100000000 /dev/urandom | split -d -b 1000000 - f',
+    );
+    await create(
+      this.#manager,
+      'db',
+      '--mount',
+      'source=data,target=/data',
+      'busybox:lab',
+      'sh',
+      '-c',
+      service,
+    );
+    await waitForRunning(this.#manager, 'db', 1);
+  }
+
+  createSmallFiles(): Promise<void> {
+    return this.#createVolume(
+      'small',
+      smallFiles / 1000,
+      'head -c 1000000 /dev/urandom | split -d -a 3 -b 1000 - f',
+    );
+  }
+
+  async #createVolume(name: string, directories: number, fill: string): Promise<void> {
+    const [owner] = this.#workers;
+    await owner.engine('volume', 'create', name);
+    const script = `cd ${directoryOf(owner, name)}; for at in $(seq ${directories}); do mkdir $at; (cd $at; ${fill}); done; sync -f .`;
+    await owner.exec('sh', '-ec', script);
+    await waitFor(`${name} to be recorded`, 30_000, () =>
+      this.#manager.shoal('volume', 'assign', name, owner.name),
+    );
+  }
+
+  /** The time that `work` returns, and for how long the service was down meanwhile. */
+  async withDowntime(work: () => Promise<number>): Promise<Sample> {
+    const beats = () =>
+      readFileSync(join(directoryOf(this.#workers[0], 'data'), 'beats'), 'utf8')
+        .trim()
+        .split('\n')
+        .map(Number);
+    const first = await waitFor('the service to write', boundMs, () => beats().length);
+    const seconds = await work();
+    await waitForRunning(this.#manager, 'db', 1);
+    const written = beats().length;
+    await waitFor('the service to write again', boundMs, () => beats().length > written);
+    const times = beats().slice(first - 1);
+    await this.#cleanUp();
+    return { seconds, downtime: Math.max(...times.slice(1).map((time, at) => time - times[at]!)) };
+  }
+
+  /** Returns the seconds until the operation has ended. */
+  async move(name: string): Promise<number> {
+    const client = clientOf(this.#manager);
+    const inspect = () => client.get<InspectedVolume>(`/swarm/volumes/${name}`);
+    const seconds = await secondsOf(async () => {
+      await client.post(`/swarm/volumes/${name}/move`, { Node: this.#workers[1].name });
+      // Seldom, so that the requests take little of the CPU time that is measured.
+      while ((await inspect()).Operation) await new Promise((resolve) => setTimeout(resolve, 200));
+    });
+    const { Outcome } = await inspect();
+    if (Outcome?.Error) throw new Error(`the move of ${name} failed: ${Outcome.Error}`);
+    if (name === 'data') this.#workers.reverse();
+    return seconds;
+  }
+
+  /** Returns the seconds of rsync alone. The service starts on its old node, which takes as long as on another one. */
+  async stopCopyStart(): Promise<number> {
+    const [owner, other] = this.#workers;
+    await this.#scale(0);
+    await waitFor('the task to stop', boundMs, async () =>
+      (await tasksOf(this.#manager, 'db')).every(({ Status }) => Status.State !== 'running'),
+    );
+    const from = `${owner.address}::volumes/data/_data/`;
+    const seconds = await secondsOf(() =>
+      other.exec('rsync', '-aHAXS', '--numeric-ids', from, plainCopyOf(other)),
+    );
+    await this.#scale(1);
+    return seconds;
+  }
+
+  /** Without the command line client, whose start would count as downtime. */
+  async #scale(Replicas: number): Promise<void> {
+    const { Spec, Version } = await serviceOf(this.#manager, 'db');
+    const spec = { ...Spec, Mode: { Replicated: { Replicas } } };
+    await clientOf(this.#manager).post('/services/db/update', spec, { version: String(Version.Index) });
+  }
+
+  /** Each run starts with the same free space and no unwritten data. */
+  async #cleanUp(): Promise<void> {
+    const other = this.#workers[1];
+    const names = await waitFor('the former data to be an old copy', boundMs, async () => {
+      const listed = (await other.engine('volume', 'ls', '-q')).stdout.split('\n').filter(Boolean);
+      return !listed.includes('data') && listed;
+    });
+    for (const name of names) await other.engine('volume', 'rm', name);
+    await other.exec('sh', '-c', `rm -rf ${plainCopyOf(other)}; sync -f ${other.dataDir}`);
+  }
+
+  async markedDown(since: string): Promise<number> {
+    const query = { since, until: String(Date.now() / 1000), filters: '{"type":["node"]}' };
+    const events = await text(await clientOf(this.#manager).open('GET', '/events', query));
+    return events.split('\n').filter((line) => line.includes('"state.new":"down"')).length;
+  }
+}
+
+function directoryOf(host: LabHost, volume: string): string {
+  return join(dirname(host.dataDir), 'docker', 'volumes', volume, '_data');
+}
+
+function plainCopyOf(host: LabHost): string {
+  return join(dirname(host.dataDir), 'plain-copy');
+}

@@ -1,0 +1,169 @@
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { join } from 'node:path';
+import { PassThrough, Readable } from 'node:stream';
+import { waitFor } from '../../../agent/wait.ts';
+import { TransferCluster } from './transfer-cluster.ts';
+
+describe('importing and exporting a volume', () => {
+  let cluster: TransferCluster;
+  let local: string;
+
+  beforeEach(async () => {
+    cluster = await TransferCluster.start();
+    local = join(cluster.folder, 'local');
+    mkdirSync(local, { mode: 0o750 });
+    writeFileSync(join(local, 'first'), 'x'.repeat(512));
+    writeFileSync(join(local, 'second'), 'y'.repeat(300_000));
+  });
+
+  afterEach(() => cluster.close());
+
+  const tar = (...args: string[]) =>
+    execFileSync('tar', ['-cf', '-', '-C', local, ...args], { stdio: 'pipe' });
+  const upload = (body: Buffer | Readable, name = 'data') =>
+    cluster.client.post(
+      `/swarm/volumes/${name}/import`,
+      body instanceof Readable ? body : Readable.from([body]),
+      { force: 'true' },
+    );
+
+  it('replaces data only with --force, and keeps the former data', async () => {
+    assert.match(
+      (await cluster.shoal('volume', 'import', 'data', local)).stderr,
+      /volume data exists. Add --force/,
+    );
+    const { stdout, stderr } = await cluster.shoal(
+      'volume',
+      'import',
+      '--force',
+      '--node',
+      'n2',
+      'data',
+      local,
+    );
+    assert.equal(stdout, 'Volume data has the imported data on node n2.\n', stderr);
+    await cluster.runsOn(cluster.target);
+    assert.equal(readFileSync(cluster.target.engine.path('data', 'first'), 'utf8'), 'x'.repeat(512));
+    assert.equal(statSync(cluster.target.engine.path('data')).mode & 0o777, 0o750);
+    assert.deepEqual(cluster.source.engine.files(cluster.oldCopies(cluster.source)[0]!), ['log', 'payload']);
+  });
+
+  it('records a new name only when its import succeeds', async () => {
+    await assert.rejects(
+      upload(Buffer.from('no archive'.repeat(100)), 'fresh'),
+      /does not look like a tar archive/,
+    );
+    await waitFor(() => !cluster.world.volume('fresh'), 20_000);
+    await upload(tar('.'), 'fresh');
+    await waitFor(() => cluster.world.volume('fresh')?.Seen === 'marker', 20_000);
+    assert.deepEqual(cluster.nodes[2]!.engine.files('fresh'), ['first', 'second']);
+  });
+
+  for (const [where, length] of [
+    ['before its first byte', 0],
+    ['between two files', 1024],
+    ['within a file', 100_000],
+  ] as const) {
+    it(`changes nothing when the archive ends ${where}`, async () => {
+      const [task] = cluster.world.running('db');
+      await assert.rejects(
+        upload(tar('first', 'second').subarray(0, length)),
+        /incomplete|does not look like a tar/,
+      );
+      await cluster.isCompleteOn(cluster.source);
+      assert.deepEqual(cluster.world.running('db'), [task]);
+    });
+  }
+
+  it('changes nothing when the client breaks off after a well-formed archive', async () => {
+    const body = new PassThrough();
+    cluster.onConnection = () =>
+      void waitFor(hasSecond, 20_000).then(() => body.destroy(new Error('tar failed')));
+    const { engine } = cluster.source;
+    const hasSecond = () => engine.names().some((name) => existsSync(engine.path(name, 'second')));
+    body.write(tar('.'));
+    await assert.rejects(upload(body), /tar failed/);
+    assert.ok(await cluster.ended());
+    await cluster.isCompleteOn(cluster.source);
+  });
+
+  it('changes nothing when the leader changes during the upload', async () => {
+    const body = new PassThrough();
+    cluster.onConnection = (socket) => socket.once('pipe', () => cluster.newLeader());
+    body.write(tar('.').subarray(0, 2048));
+    await assert.rejects(upload(body), /interrupted/);
+    await cluster.isCompleteOn(cluster.source);
+  });
+
+  it('keeps the paths of an archive inside of the volume', async () => {
+    const outside = join(cluster.folder, 'outside');
+    mkdirSync(outside);
+    symlinkSync(outside, join(local, 'link'));
+    for (const path of ['../../../outside/first', 'link/first']) {
+      await assert.rejects(upload(tar('-P', `--transform=s,^first,${path},`, 'link', 'first')), /tar failed/);
+    }
+    await upload(tar('-P', `--transform=s,^,${outside}/,`, 'first'));
+    assert.equal(await cluster.ended(), undefined);
+    assert.deepEqual(
+      [readdirSync(outside), existsSync(cluster.source.engine.path('data', outside, 'first'))],
+      [[], true],
+    );
+  });
+
+  it('refuses owners that the containers of an engine with userns-remap don’t have', async () => {
+    cluster.source.engine.remappedRoot = { uid: 231072, gid: 231072 };
+    await assert.rejects(upload(tar('.')), /userns-remap.*Add 231072 to the owners/);
+  });
+
+  it('exports a volume with a writer only with --stop or --live', async () => {
+    const [file, directory] = [join(cluster.folder, 'data.tgz'), join(cluster.folder, 'copy')];
+    assert.match(
+      (await cluster.shoal('volume', 'export', 'data', file)).stderr,
+      /a task writes to volume data/,
+    );
+    assert.equal(existsSync(file), false);
+    const running: number[] = [];
+    cluster.onRequest = () => running.push(cluster.source.engine.containers('data').length);
+    await cluster.shoal('volume', 'export', '--stop', 'data', file);
+    await cluster.isCompleteOn(cluster.source);
+    await cluster.shoal('volume', 'export', '--live', 'data', directory);
+    assert.deepEqual(running, [0, 1]);
+    const payload = readFileSync(cluster.source.engine.path('data', 'payload'));
+    assert.ok(execFileSync('tar', ['-xzOf', file, './payload'], { maxBuffer: 2 ** 22 }).equals(payload));
+    assert.ok(readFileSync(join(directory, 'payload')).equals(payload));
+  });
+
+  it('leaves no file when the export is interrupted', async () => {
+    const file = join(cluster.folder, 'data.tar');
+    cluster.onConnection = (socket) =>
+      void waitFor(() => socket.bytesRead > 100_000, 20_000).then(() => cluster.newLeader());
+    writeFileSync(cluster.source.engine.path('data', 'large'), Buffer.alloc(100 * 2 ** 20, 1));
+    assert.match(
+      (await cluster.shoal('volume', 'export', '--stop', 'data', file)).stderr,
+      /export of volume data failed: .*interrupted/,
+    );
+    assert.deepEqual(
+      readdirSync(cluster.folder).filter((name) => name.startsWith('data')),
+      [],
+    );
+    await cluster.isCompleteOn(cluster.source);
+  });
+
+  it('starts the tasks again when the client of an export leaves', async () => {
+    writeFileSync(cluster.source.engine.path('data', 'large'), Buffer.alloc(30 * 2 ** 20, 1));
+    const response = await cluster.client.open('POST', '/swarm/volumes/data/export', { stop: 'true' });
+    response.destroy();
+    assert.ok(await cluster.ended());
+    await cluster.isCompleteOn(cluster.source);
+  });
+});
