@@ -2,7 +2,7 @@
  * Replaces the data of a volume with that of a staging volume, and turns data into old copies. Engines can't rename
  * volumes, so their data directories are renamed. Each function continues correctly after a crash at any point.
  */
-import { opendir, rename } from 'node:fs/promises';
+import { mkdir, opendir, rename } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import { flushDirectory } from '../../../proto/runtime/durable-file.ts';
@@ -74,6 +74,8 @@ export async function retire(context: Context, name: string, marker: VolumeMarke
       `container ${other.name} uses volume ${name}`,
     );
   await keepAsOldCopy(context, present);
+  // Without the directory its marker is not read, and the leader would not ask again if the removal fails.
+  await mkdir(directoryOf(present), { recursive: true });
   await volumes.remove(name);
 }
 

@@ -83,10 +83,20 @@ export class VolumeCleanup {
     const node = store.get('node', nodeId);
     if (node?.Status.State !== 'ready') return Number.POSITIVE_INFINITY;
     const { remove, retire, nextAt = Number.POSITIVE_INFINITY } = planCleanup(store, node, clock.now());
-    const waits = await Promise.all([
-      ...retire.map((one) => this.#waitAfter(nodeId, one.name, hosts.request(nodeId, 'retire', one))),
-      ...remove.map((name) => this.#waitAfter(nodeId, name, hosts.request(nodeId, 'remove-copy', { name }))),
-    ]);
+    const waits: number[] = [];
+    // One at a time, because an ended container may hold several of the volumes and can be removed only once.
+    for (const one of retire) {
+      // The record may have changed while earlier requests ran.
+      const present = store.get('node', nodeId) ?? node;
+      if (
+        this.#isStopped ||
+        !planCleanup(store, present, clock.now()).retire.some(({ name }) => name === one.name)
+      )
+        continue;
+      waits.push(await this.#waitAfter(nodeId, one.name, hosts.request(nodeId, 'retire', one)));
+    }
+    for (const name of remove)
+      waits.push(await this.#waitAfter(nodeId, name, hosts.request(nodeId, 'remove-copy', { name })));
     return Math.min(nextAt - clock.now(), ...waits);
   }
 

@@ -115,7 +115,7 @@ export class MovedVolume {
    */
   settled(): Promise<{ owner: LabHost; lines: number }> {
     let before: number | undefined;
-    return waitFor('one owner on which the service writes', 90_000, async () => {
+    return waitFor('one owner on which the service writes', 60_000, async () => {
       const [data, extra] = [await this.inspect(), await this.inspect('extra')];
       assert.deepEqual([data.State, extra.State, extra.Node], ['ready', 'ready', data.Node]);
       const owner = this.lab.hosts.find(({ name }) => name === data.Node)!;

@@ -65,6 +65,15 @@ describe('replacing the data of a volume on its node', () => {
     assert.deepEqual([engine.names(), engine.files('db')], [['db', 'staging'], ['old']]);
   });
 
+  it('removes the former volume when it is asked again after the removal has failed', async () => {
+    const { engine, context } = await node();
+    engine.beforeChange = () => assert.deepEqual(oldFiles(engine), [], 'busy');
+    await assert.rejects(retire(context, 'db', outdated!), /busy/);
+    engine.beforeChange = () => {};
+    await retire(context, 'db', outdated!);
+    assert.deepEqual([await engine.inspect('db'), oldFiles(engine)], [undefined, ['old']]);
+  });
+
   it('makes a volume an old copy only while it has the given marker', async () => {
     const { engine, context } = await node();
     await retire(context, 'db', next!);
