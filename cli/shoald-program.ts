@@ -23,7 +23,7 @@ import { readRebuildableJsonFile } from '../proto/runtime/json-file.ts';
 import { delay, type Log } from '../proto/runtime/runtime.ts';
 import { openAuditOutput } from './daemon/audit/audit-output.ts';
 import { localClientNames } from './daemon/audit/local-client.ts';
-import { relayProgram } from './daemon/background-programs.ts';
+import { pauseProgram, relayProgram } from './daemon/background-programs.ts';
 import { Daemon } from './daemon/daemon.ts';
 import { type Flags, genericResourcesOf, hostsOf, readFlags, tlsOf } from './daemon/daemon-flags.ts';
 import { lockDataDirectory } from './daemon/directory/data-directory-lock.ts';
@@ -45,7 +45,7 @@ const finishTimeoutMs = 2_000;
 
 async function engineOf(address: string, dataDir: string, log: Log): Promise<Engine> {
   if (address === 'simulated') return simulatedEngine(join(dataDir, 'simulated-engine.json'), log);
-  return new DockerEngine({ address, clock: realClock, random: realRandom, log });
+  return new DockerEngine({ address, clock: realClock, random: realRandom, log, pauseProgram });
 }
 
 /** A file keeps its containers while this process restarts, as a real engine would. All daemons of a machine share its id. */

@@ -7,12 +7,13 @@
  */
 
 import pLimit from 'p-limit';
-import type { BackupFacts } from '../proto/backup/backup-file.ts';
-import type { NodeId } from '../proto/objects/ids.ts';
+import { type BackupFacts, sealBackup } from '../proto/backup/backup-file.ts';
+import { type NodeId, newId } from '../proto/objects/ids.ts';
 import { sameValue } from '../proto/objects/spec-normalization.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
 import { isShoalError, ShoalError } from '../proto/runtime/errors.ts';
 import { delay, type Random } from '../proto/runtime/runtime.ts';
+import { packageVersion } from '../proto/runtime/version.ts';
 import { allocate } from './allocator/allocator.ts';
 import type { ManagedCluster } from './api/api-host.ts';
 import type { RestoredState } from './backup/restore.ts';
@@ -36,9 +37,10 @@ import type {
 } from './raft/raft-node.ts';
 import { raftOptionsOf } from './raft-options.ts';
 import { Store } from './store/store.ts';
+import { backUpCluster } from './volumes/backups/cluster-backups.ts';
 
 /** The options that a manager passes on to the leader's components. */
-type LeaderSettings = Omit<LeaderOptions, 'store' | 'raft' | 'propose' | 'selfNodeId'>;
+type LeaderSettings = Omit<LeaderOptions, 'store' | 'raft' | 'propose' | 'selfNodeId' | 'sealedBackup'>;
 
 export interface ManagerOptions extends KeySealerOptions, LeaderSettings {
   readonly nodeId: NodeId;
@@ -104,7 +106,15 @@ export class Manager {
     });
     this.#keySealer = new KeySealer(options, store, raft);
     const propose = (changes: readonly Change[]) => this.#proposeAsLeader(changes);
-    this.#leadership = new Leadership({ ...options, store, raft, propose, selfNodeId: this.nodeId });
+    const sealedBackup = (key: string) => this.sealedBackup(key);
+    this.#leadership = new Leadership({
+      ...options,
+      store,
+      raft,
+      propose,
+      sealedBackup,
+      selfNodeId: this.nodeId,
+    });
     const stopStore = store.onCommit(() => this.#keySealer.update());
     const stopRaft = raft.onChange((status) => this.#onRaft(status));
     this.#stopWatching = () => {
@@ -228,6 +238,39 @@ export class Manager {
       members: members.map(({ raftId, nodeId, address }) => ({ raftId, nodeId, address })),
     };
     return { facts, state: this.store.snapshotPieces() };
+  }
+
+  /** See ManagedCluster.backup. */
+  async sealedBackup(key: string | undefined): Promise<AsyncIterable<Uint8Array>> {
+    const { clock, random } = this.#options;
+    const { facts, state } = await this.stateForBackup();
+    const cluster = this.store.cluster();
+    const sealKey = key ?? cluster?.Private.UnlockKey;
+    if (sealKey === undefined) {
+      throw new ShoalError(
+        'invalid-argument',
+        'a backup contains the cluster’s secrets and must be encrypted: provide a key, because this cluster has no unlock key (autolock is off)',
+      );
+    }
+    const head = {
+      format: 1 as const,
+      clusterId: cluster?.ID ?? '',
+      createdAt: new Date(clock.now()).toISOString(),
+      version: packageVersion(),
+      sealedUnder: key === undefined ? ('unlock-key' as const) : ('backup-key' as const),
+    };
+    return sealBackup({ head, facts, state }, sealKey, random);
+  }
+
+  uploadBackup(): ReturnType<ManagedCluster['uploadBackup']> {
+    const options = {
+      ...this.#options,
+      store: this.store,
+      selfNodeId: this.nodeId,
+      propose: (changes: readonly Change[]) => this.propose(changes),
+      sealedBackup: (key: string) => this.sealedBackup(key),
+    };
+    return backUpCluster(options, newId(options.random));
   }
 
   managerAddresses(): ReturnType<ManagedCluster['managerAddresses']> {

@@ -7,9 +7,11 @@ import type { DataPlaneMetrics } from '../proto/networks/data-plane.ts';
 import { taskStates } from '../proto/objects/task-state.ts';
 import type { Clock } from '../proto/runtime/runtime.ts';
 import { kinds } from './model/tables.ts';
+import { backupStatuses } from './model/volumes/backup-status.ts';
 import type { RaftStatus } from './raft/raft-node.ts';
 import { addServiceGauges } from './service-metrics.ts';
 import type { Store } from './store/store.ts';
+import { backupGauges } from './volumes/backups/backup-figures.ts';
 
 /** The sources of the gauges. They return undefined while this node is no manager, or has no data plane. */
 export interface MetricsSource {
@@ -85,6 +87,7 @@ export function createMetrics(source: MetricsSource, clock: Clock): Metrics {
   addObjectGauges(registry, source);
   addServiceGauges(registry, () => source.store(), clock);
   addClockGauge(registry, source);
+  addBackupGauges(registry, source, clock);
   addNetworkGauges(registry, source);
   addKernelCounters(registry, source);
   return {
@@ -231,6 +234,27 @@ function addClockGauge(registry: Registry, source: MetricsSource): void {
       }
     },
   });
+}
+
+/** The series of the cluster's own backup have an empty label `volume`. */
+function addBackupGauges(registry: Registry, source: MetricsSource, clock: Clock): void {
+  for (const { name, help, read } of backupGauges) {
+    new Gauge({
+      name,
+      help,
+      labelNames: ['of', 'volume'],
+      registers: [registry],
+      collect() {
+        this.reset();
+        const store = source.store();
+        for (const status of store ? backupStatuses(store, clock.now()) : []) {
+          const value = read(status);
+          if (value !== undefined)
+            this.set({ of: status.Volume ? 'volume' : 'cluster', volume: status.Volume }, value);
+        }
+      },
+    });
+  }
 }
 
 function addObjectGauges(registry: Registry, source: MetricsSource): void {

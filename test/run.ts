@@ -215,6 +215,10 @@ async function main(): Promise<void> {
     });
   }
   if (isShort(wishes)) process.env.SHOAL_SHORT_RUN = 'true';
+  if (wishes.all) {
+    process.env.SHOAL_ALL_TESTS = 'true';
+    spawnSync(join(root, 'deploy', 'conda-programs.sh'), { stdio: 'inherit' });
+  }
   const before = traces();
   const isLeftOut = (stage: Stage) => 'isOnDemand' in stage || ('isLong' in stage && isShort(wishes));
   const chosen = stages.filter((stage) =>

@@ -104,7 +104,7 @@ function reachableFrom(nodes: ReadonlyMap<string, readonly string[]>, start: str
 }
 
 /** All other files of `cli/` belong to the client, which knows the cluster only through its API. */
-const daemonFile = /^cli\/(daemon\/|shoald|shoal-(names|relay)\.ts)/;
+const daemonFile = /^cli\/(daemon\/|shoald|shoal-(names|pause|relay)\.ts)/;
 
 function mayImport(from: string, to: string): boolean {
   const [floor, room] = from.split('/');
@@ -134,7 +134,7 @@ const pureFiles = [
   /\/maintenance\/(cleanup-rules|firewall-listings|needed-images|network-probe-plan|port-paths)\.ts$/,
   /^manager\/(raft\/core|model|orchestrator|scheduler|allocator|stack)\//,
   /^manager\/api\/access\/(route-rights|authentication|target-check|filtered-store)\.ts$/,
-  /\/volumes\/(operations\/(cleanup-plan|move-targets)|archive-plan|copy-names)\.ts$/,
+  /\/volumes\/(operations\/(cleanup-plan|move-targets)|backups\/backup-(scheduler|figures)|archive-plan|restore-plan|copy-names)\.ts$/,
   /^manager\/leader\/(wake-queue|clock-step-detector|upgrade-step)\.ts$/,
   /^manager\/dispatcher\/(registration|endpoints\/endpoint-state|messages\/.*)\.ts$/,
   /^agent\/network\/(desired-state|reconcile-plan|dns\/(dns-zone|resolver-settings|direct-queries)|bridge\/udp-replies|overlay\/(vxlan-links|wireguard))\.ts$/,
@@ -301,7 +301,7 @@ describe('tidy', () => {
   it('no file is dead: each is imported, a test, or a program', () => {
     const imported = new Set(files.flatMap((file) => file.imports));
     const programs =
-      /^(cli\/(shoald?|shoal-(names|relay))\.ts|test\/.*\.test\.ts|test\/(run|simulate|faults|mutants|scenarios)\.ts|test\/workers\/worker\.ts|test\/bench\/(bench|overload\/overload-program|raft\/store-member-program)\.ts|test\/lab\/cli\.ts|deploy\/(bundle|demo|package\/package)\.ts)$/;
+      /^(cli\/(shoald?|shoal-(names|pause|relay))\.ts|test\/.*\.test\.ts|test\/(run|simulate|faults|mutants|scenarios)\.ts|test\/workers\/worker\.ts|test\/bench\/(bench|overload\/overload-program|raft\/store-member-program)\.ts|test\/lab\/cli\.ts|deploy\/(bundle|demo|package\/package)\.ts)$/;
     const usedByProduct = new Set(sources.flatMap((file) => file.imports));
     const dead = files
       .filter((file) => !programs.test(file.path) && file.path !== `${page}page.tsx`)
@@ -356,6 +356,8 @@ describe('tidy', () => {
       /\/(certificate-files|left-swarms|data-swap)\.ts$/,
       // They write to a tmpfs, to /proc, an input of openssl, an empty file and the state of the simulated engine.
       /\/(secret-files|stale-containers|process-name|credential-files|access\/user|shoald-program)\.ts$/,
+      // They fill staging directories.
+      /\/backup\/(dump|restore)\.ts$/,
     ];
     const wrong = sources
       .filter((file) => /\b(writeFile|rename|fsync)(Sync)?\(|\bcreateWriteStream\(/.test(code(file)))

@@ -24,8 +24,11 @@ export interface ContainerRequest {
 }
 
 export type ContainerPhase = 'created' | 'running' | 'exited' | 'dead';
-/** `ended`: the container has ended, and its health check had not failed before. */
-export type Health = 'none' | 'starting' | 'healthy' | 'unhealthy' | 'ended';
+/**
+ * `ended`: the container has ended, and its health check had not failed before. `paused`: it is paused, or its check has
+ * neither passed nor failed often enough since a pause.
+ */
+export type Health = 'none' | 'starting' | 'healthy' | 'unhealthy' | 'ended' | 'paused';
 
 export interface ContainerHealthCheck {
   readonly command: readonly string[];
@@ -66,7 +69,7 @@ export interface ContainerState {
 }
 
 /** `connect`: to a network. */
-export type ContainerAction = 'start' | 'die' | 'oom' | 'destroy' | 'health_status' | 'connect';
+export type ContainerAction = 'start' | 'die' | 'oom' | 'destroy' | 'health_status' | 'unpause' | 'connect';
 
 /**
  * An event after which a container or volume is inspected again. `engine-lost`: the event stream broke. `engine-back`:
@@ -207,7 +210,25 @@ export interface AddressedContainer {
   }[];
 }
 
+export interface Pause {
+  /** Resumes the containers. */
+  end(): void;
+  /** Resolves when they run again. `isInTime`: they were paused until `end` was called. */
+  readonly ended: Promise<{ readonly isInTime: boolean; readonly pausedMs: number }>;
+}
+
+/** Stops all processes of running containers for a limited time. */
+export interface EnginePauses {
+  /** Resolves when all are paused. They are resumed after `limitMs` at the latest, and when this process ends. */
+  pause(containerIds: readonly string[], limitMs: number): Promise<Pause>;
+  /** Ignores containers that are not paused. */
+  resume(containerIds: readonly string[]): Promise<void>;
+  isPaused(containerId: string): Promise<boolean>;
+}
+
 export interface Engine {
+  /** Absent where containers can't be paused. */
+  readonly pauses?: EnginePauses | undefined;
   readonly execs: EngineExecs;
   readonly meter: EngineStats;
   readonly volumes: EngineVolumes;

@@ -48,10 +48,7 @@ export class HealthMonitor {
    */
   watch(view: ContainerState, config: HealthConfig__Output | undefined): void {
     if (this.#isStopped) return;
-    this.#inspectTimer ??= this.#clock.after(inspectEveryMs, () => {
-      this.#inspectTimer = undefined;
-      this.#onChange();
-    });
+    this.inspectLater();
     if (view.healthCheck === undefined || view.healthCheck.hasStartInterval) return;
     const intervalMs = millisecondsOf(config?.start_interval);
     if (intervalMs <= 0 || this.#checkTimer !== undefined || this.#isChecking) return;
@@ -61,6 +58,15 @@ export class HealthMonitor {
     this.#checkTimer = this.#clock.after(intervalMs, () => {
       this.#checkTimer = undefined;
       void this.#check(view);
+    });
+  }
+
+  /** Schedules one more inspection. */
+  inspectLater(): void {
+    if (this.#isStopped) return;
+    this.#inspectTimer ??= this.#clock.after(inspectEveryMs, () => {
+      this.#inspectTimer = undefined;
+      this.#onChange();
     });
   }
 

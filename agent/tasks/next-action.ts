@@ -106,7 +106,7 @@ function whileStarting(status: AgentStatus, container: ContainerView): Action {
   if (typeof container !== 'object') return container === 'unknown' ? rest : containerRemoved(status);
   if (container.phase === 'created') return { kind: 'start' };
   if (container.phase !== 'running') return ended(container);
-  if (container.health === 'starting') return rest;
+  if (container.health === 'starting' || container.health === 'paused') return rest;
   if (container.health === 'unhealthy') return { kind: 'stop' };
   return { kind: 'advance', state: 'running', message: 'started' };
 }

@@ -288,6 +288,8 @@ export class TaskController {
   /** Reports that the health check has not passed yet, with its last output, and monitors it. */
   #watchHealth(): void {
     const view = this.#view;
+    // The engine still calls it unhealthy, so it sends no event if the check fails from now on.
+    if (typeof view === 'object' && view.health === 'paused') this.#health.inspectLater();
     if (this.status.state !== 'starting' || typeof view !== 'object' || view.health !== 'starting') return;
     const output = view.healthOutput === '' ? '' : ` (last output: ${view.healthOutput})`;
     this.#reportProgress(`waiting for the health check to pass${output}`);

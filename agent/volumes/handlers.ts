@@ -1,5 +1,6 @@
 /** The list of the handlers for the leader's requests about volumes. */
 
+import { backupHandlers } from './backup/backup.ts';
 import type { VolumeContext, VolumeHandlers } from './handler-types.ts';
 import { hostHandlers } from './host-handlers.ts';
 import { transferHandlers } from './transfer/transfer.ts';
@@ -8,5 +9,6 @@ export function volumeHandlers(context: VolumeContext): VolumeHandlers {
   return {
     ...hostHandlers(context),
     ...transferHandlers(context),
+    ...backupHandlers(context),
   };
 }

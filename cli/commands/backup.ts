@@ -13,6 +13,7 @@ import {
   readBackupHead,
   whichKey,
 } from '../../proto/backup/backup-file.ts';
+import { clusterKeyVariable } from '../../proto/backup/backup-secret.ts';
 import type { Cluster } from '../../proto/objects/objects.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
@@ -23,6 +24,7 @@ import { parseChoice, parseDuration } from '../flags/value-parsers.ts';
 import { print } from '../output/output.ts';
 import { binarySize, durationText } from '../output/value-text.ts';
 import { realRandom } from '../runtime.ts';
+import { addTargetCommands } from './backup-target.ts';
 
 const keyHeader = 'X-Shoal-Backup-Key';
 const progressStepBytes = 1024 * 1024;
@@ -40,6 +42,7 @@ export function addBackupCommands(program: Command, context: Context): void {
   addInspect(backup);
   addVerify(backup, context);
   addRestore(backup, context);
+  addTargetCommands(backup, context);
 }
 
 function addCreate(backup: Command, context: Context): void {
@@ -267,5 +270,6 @@ function readKeyFile(path: string): string {
     throw new ShoalError('not-found', `--key-file: ${messageOf(cause)}`, { cause });
   }
   if (key === '') throw new ShoalError('invalid-argument', `--key-file: ${path} is empty`);
-  return key;
+  // The file from which the secret for the backup target was created has the key in one of its lines.
+  return new RegExp(`^\\s*${clusterKeyVariable}=(\\S+)`, 'm').exec(key)?.[1] ?? key;
 }

@@ -1,6 +1,7 @@
 /** shoal doctor: finds problems in the cluster and shows how to fix them. */
 
 import type { Command } from 'commander';
+import type { BackupReport } from '../../proto/api/backups.ts';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info, ListedNode, NetworkResource } from '../../proto/api/docker.ts';
 import type { ListedVolume, MountWarning } from '../../proto/api/volumes.ts';
@@ -10,6 +11,7 @@ import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
+import { backupFindings } from '../diagnosis/backup-findings.ts';
 import type { ExaminedUser, Finding } from '../diagnosis/finding.ts';
 import { examine, uncheckedNote } from '../diagnosis/findings.ts';
 import { machineFindings, ownAddressFindings } from '../diagnosis/machine-findings.ts';
@@ -62,17 +64,20 @@ async function reportOf(client: ApiClient): Promise<Report> {
 }
 
 async function clusterReportOf(client: ApiClient, asked: Promise<Info | undefined>): Promise<Report> {
-  const [nodes, services, checks, users, networks, volumes, mountWarnings, info] = await Promise.all([
-    client.get<ListedNode[]>('/nodes'),
-    client.get<Service[]>('/services'),
-    client.get<HostChecks>('/swarm/checks').catch(messageOf),
-    // Only admins may list them.
-    client.get<ExaminedUser[]>('/users').catch(() => []),
-    client.get<NetworkResource[]>('/networks'),
-    client.get<ListedVolume[]>('/swarm/volumes').catch(noneIfMissing),
-    client.get<MountWarning[]>('/swarm/volume-warnings').catch(noneIfMissing),
-    asked,
-  ]);
+  const [nodes, services, checks, users, networks, volumes, mountWarnings, backups, info] = await Promise.all(
+    [
+      client.get<ListedNode[]>('/nodes'),
+      client.get<Service[]>('/services'),
+      client.get<HostChecks>('/swarm/checks').catch(messageOf),
+      // Only admins may list them.
+      client.get<ExaminedUser[]>('/users').catch(() => []),
+      client.get<NetworkResource[]>('/networks'),
+      client.get<ListedVolume[]>('/swarm/volumes').catch(noneIfMissing),
+      client.get<MountWarning[]>('/swarm/volume-warnings').catch(noneIfMissing),
+      client.get<BackupReport>('/swarm/backups').catch(noneIfMissing),
+      asked,
+    ],
+  );
   const counted = ({ length }: unknown[], noun: string) => `${length} ${noun}${length === 1 ? '' : 's'}`;
   return {
     findings: [
@@ -85,6 +90,7 @@ async function clusterReportOf(client: ApiClient, asked: Promise<Info | undefine
       ...examine(nodes, services, checks, users),
       ...subnetFindings(nodes, networks),
       ...volumeFindings(volumes, mountWarnings),
+      ...(Array.isArray(backups) ? [] : backupFindings(backups)),
     ],
     scope: `on ${counted(nodes, 'node')} and in ${counted(services, 'service')}`,
     note: uncheckedNote(nodes),

@@ -19,6 +19,7 @@ import { delay } from '../../proto/runtime/runtime.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import type { Context } from '../client/command-context.ts';
 import { askSecret } from '../client/secret-prompt.ts';
+import { addBackupFlags, type BackupFlags, backupKeysNote, backupLabelsOf } from '../flags/backup-flags.ts';
 import { parseBoolean, parseChoice, parseCount, parseDuration } from '../flags/value-parsers.ts';
 import { print, printNote } from '../output/output.ts';
 import { refuseFlags, UsageError } from '../usage-error.ts';
@@ -293,17 +294,19 @@ function addUpdate(swarm: Command, context: Context): void {
       '--cleanup-min-free <percent>',
       'remove unused images and stopped containers, oldest first, while free disk space is below this percentage (default 0%: off)',
     );
+  addBackupFlags(command);
   settingOptions(command).action(
     async (
-      flags: Omit<InitFlags, 'autolock'> & {
-        autolock?: string | boolean;
-        allowPrivileges?: string;
-        returnWithin?: string;
-        maxReplicas?: string;
-        restartGrace?: string;
-        cleanupAfter?: string;
-        cleanupMinFree?: string;
-      },
+      flags: Omit<InitFlags, 'autolock'> &
+        BackupFlags & {
+          autolock?: string | boolean;
+          allowPrivileges?: string;
+          returnWithin?: string;
+          maxReplicas?: string;
+          restartGrace?: string;
+          cleanupAfter?: string;
+          cleanupMinFree?: string;
+        },
     ) => {
       if (Object.keys(flags).length === 0) return command.outputHelp();
       const autolock = flags.autolock === undefined ? undefined : readAutolock(String(flags.autolock));
@@ -324,6 +327,7 @@ function addUpdate(swarm: Command, context: Context): void {
         ...(restartGrace !== undefined && { [restartGraceLabel]: restartGrace }),
         ...(cleanupAfter !== undefined && { [cleanupAfterLabel]: cleanupAfter }),
         ...(cleanupMinFree !== undefined && { [cleanupMinFreeLabel]: cleanupMinFree }),
+        ...backupLabelsOf(flags),
       };
       const changes = specOf(settings);
       await updateSwarm(context, (spec) => ({
@@ -336,6 +340,7 @@ function addUpdate(swarm: Command, context: Context): void {
         ...(autolock === undefined ? {} : { EncryptionConfig: { AutoLockManagers: autolock } }),
       }));
       print('Swarm updated.');
+      if (flags.backupTarget || flags.backupSecret) print(backupKeysNote);
       if (autolock) await printUnlockKey(context);
     },
   );

@@ -14,4 +14,5 @@ function commandOf(program: string): readonly string[] {
 }
 
 export const namesProgram = commandOf('shoal-names');
+export const pauseProgram = commandOf('shoal-pause');
 export const relayProgram = commandOf('shoal-relay');

@@ -3,6 +3,7 @@
  * label of the service (proto/options/service-options.ts), and an empty value removes it. The managers check them.
  */
 import type { ServiceSpec } from '../../proto/objects/objects.ts';
+import { defaultRetentionText } from '../../proto/options/backup-options.ts';
 import { dockerSocketLabel } from '../../proto/options/docker-socket.ts';
 import { isolationLabel } from '../../proto/options/isolation.ts';
 import { rotateLabel } from '../../proto/options/rotation.ts';
@@ -74,6 +75,32 @@ export const optionFlags: readonly ScalarFlag[] = [
     '--volume-overlap <true|false>',
     'shoal.volume.overlap',
     'let the old and the new container of a replica write to a volume at the same time, as start-first needs',
+  ),
+  labelFlag('--backup <schedule>', 'shoal.backup', 'cron schedule for backups of its volumes'),
+  labelFlag(
+    '--backup-timezone <name>',
+    'shoal.backup.timezone',
+    'time zone of the backup schedule (default UTC)',
+  ),
+  labelFlag(
+    '--backup-keep <rules>',
+    'shoal.backup.keep',
+    `which snapshots are kept: all, a number, or rules (default ${defaultRetentionText})`,
+  ),
+  labelFlag(
+    '--backup-mode <mode>',
+    'shoal.backup.mode',
+    'pause (consistent) or live (for plain files; tasks are not paused) (default pause)',
+  ),
+  labelFlag(
+    '--backup-max-pause <duration>',
+    'shoal.backup.max-pause',
+    'how long a backup may pause the tasks (default 30s)',
+  ),
+  labelFlag(
+    '--backup-dump <command>',
+    'shoal.backup.dump',
+    'shell command in the task whose output is backed up in place of the files',
   ),
   labelFlag(
     '--autoscale-max <count>',

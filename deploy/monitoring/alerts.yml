@@ -44,6 +44,20 @@ groups:
         annotations:
           summary: Updates of {{ $value }} services were paused because new tasks failed
           action: Run "shoal doctor" to list the services. "shoal service rollback SERVICE" restores the previous version.
+      - alert: ShoalBackupFailed
+        expr: max by (of, volume) (shoal_backup_failed{job="shoal"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The last backup of {{ if $labels.volume }}volume {{ $labels.volume }}{{ else }}the cluster{{ end }} failed
+          action: Run "shoal doctor" to see the error.
+      - alert: ShoalBackupOverdue
+        expr: max by (of, volume) (shoal_backup_overdue{job="shoal"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The scheduled backup of {{ if $labels.volume }}volume {{ $labels.volume }}{{ else }}the cluster{{ end }} is overdue
+          action: Run "shoal doctor" to see when the last backup was made.
       - alert: ShoalClockWrong
         expr: max by (node) (abs(shoal_manager_clock_ahead_seconds{job="shoal"})) > 60
         for: 1m

@@ -24,6 +24,7 @@ import { manualPages } from './manual.ts';
 const startedByPath = [
   'dist/agent/network/probe/probe-program.js',
   'dist/cli/shoal-names.js',
+  'dist/cli/shoal-pause.js',
   'dist/cli/shoal-relay.js',
   'dist/manager/raft/log/sealed-file-reader.js',
   'dist/manager/raft/log/sealed-file-writer.js',

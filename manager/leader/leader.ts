@@ -27,6 +27,9 @@ import { rebalancer } from '../scheduler/rebalance.ts';
 import { schedulerReconciler } from '../scheduler/scheduler.ts';
 import type { Store } from '../store/store.ts';
 import { UsageCollector } from '../usage/usage-collector.ts';
+import { backupScheduler } from '../volumes/backups/backup-scheduler.ts';
+import { runBackup, runRestore } from '../volumes/backups/backups.ts';
+import { type ClusterBackupOptions, ClusterBackups } from '../volumes/backups/cluster-backups.ts';
 import { VolumeCleanup } from '../volumes/operations/cleanup.ts';
 import { VolumeOperations } from '../volumes/operations/operations.ts';
 import { runners } from '../volumes/operations/runners.ts';
@@ -45,6 +48,7 @@ export interface LeaderOptions {
   /** Proposes only while this manager is the leader; refused as soon as another one leads. */
   readonly propose: Propose;
   readonly selfNodeId: string;
+  readonly sealedBackup: ClusterBackupOptions['sealedBackup'];
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -71,6 +75,7 @@ export function decisions(usage: UsageOf): Decisions {
       volumeOwnership,
       autoscaler(usage),
       schedulerReconciler(),
+      backupScheduler,
       rebalancer(),
       rootRotation,
       networkKeyRotation,
@@ -114,9 +119,10 @@ export class Leader {
     this.usage = this.#add(new UsageCollector({ store, clock }));
     this.maintenance = this.#add(new Maintenance(store, clock));
     this.volumeHosts = this.#add(new VolumeHosts({ store, propose, clock, log }));
+    this.#add(new ClusterBackups(options));
     const { clockReader, raft } = options;
     const operations = { ...options, hosts: this.volumeHosts, members: () => raft.status().members };
-    this.#add(new VolumeOperations(operations, runners));
+    this.#add(new VolumeOperations(operations, { ...runners, backup: runBackup, restore: runRestore }));
     this.#add(new VolumeCleanup(operations));
     if (clockReader)
       this.#add(new ClockMonitor({ ...options, clockReader, members: () => raft.status().members }));

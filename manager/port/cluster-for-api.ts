@@ -3,11 +3,9 @@
  * requested from the leader over the cluster's port.
  */
 
-import { sealBackup } from '../../proto/backup/backup-file.ts';
 import { newId } from '../../proto/objects/ids.ts';
 import { managerChannel } from '../../proto/rpc/manager-channel.ts';
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
-import { packageVersion } from '../../proto/runtime/version.ts';
 import { resultOf } from '../../proto/volumes/messages.ts';
 import type { ManagedCluster } from '../api/api-host.ts';
 import { notLeader } from '../logs/broker.ts';
@@ -39,7 +37,8 @@ export function clusterForApi(context: PortContext): ManagedCluster {
     isLeader: () => manager.isLeader(),
     managerAddresses: () => manager.managerAddresses(),
     removeManager: (nodeId, force) => removeManager(context, nodeId, force),
-    backup: (key) => backup(context, key),
+    backup: (key) => manager.sealedBackup(key),
+    uploadBackup: () => manager.uploadBackup(),
     commands: context.commands,
     ...leaderQueries(context),
     maintenance: maintenanceOfLeader(context),
@@ -50,28 +49,6 @@ export function clusterForApi(context: PortContext): ManagedCluster {
     },
     logs: (request, signal) => readLogs(logsOfLeader(context), request, signal, clock),
   };
-}
-
-/** See ManagedCluster.backup. */
-async function backup(context: PortContext, key: string | undefined): Promise<AsyncIterable<Uint8Array>> {
-  const { manager, clock, random, clusterId } = context;
-  const { facts, state } = await manager.stateForBackup();
-  const unlockKey = manager.store.cluster()?.Private.UnlockKey;
-  const sealKey = key ?? unlockKey;
-  if (sealKey === undefined) {
-    throw new ShoalError(
-      'invalid-argument',
-      'a backup contains the cluster’s secrets and must be encrypted: provide a key, because this cluster has no unlock key (autolock is off)',
-    );
-  }
-  const head = {
-    format: 1 as const,
-    clusterId,
-    createdAt: new Date(clock.now()).toISOString(),
-    version: packageVersion(),
-    sealedUnder: key === undefined ? ('unlock-key' as const) : ('backup-key' as const),
-  };
-  return sealBackup({ head, facts, state }, sealKey, random);
 }
 
 function leaderAddress(manager: Manager, subject: string): string {

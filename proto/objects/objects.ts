@@ -10,6 +10,7 @@ import type { ClusterId, ConfigId, NetworkId, RevisionId, SecretId, StackId } fr
 import type { Meta } from './meta.ts';
 import type { TLSInfo } from './node.ts';
 import type { Driver, Labels } from './service-spec.ts';
+import type { BackupState } from './volume.ts';
 
 export type * from './meta.ts';
 export type * from './node.ts';
@@ -61,6 +62,8 @@ export interface Cluster extends Meta<ClusterId> {
   JoinTokens: { Worker: string; Manager: string };
   /** Which kinds of objects and entries all managers support. Absent: 1. */
   FeatureVersion?: number;
+  /** Of its own backups in the backup target. */
+  Backup?: BackupState;
   /** Only until feature version 2, which makes each user an object of its own. */
   Users?: readonly User[];
   Private: {

@@ -31,10 +31,16 @@ export interface Volume extends Meta<VolumeId> {
 
 /** The backups of a volume, or of the cluster itself. Times are RFC 3339. */
 export interface BackupState {
-  /** At: when the backup started. Snapshot: restic's id. PausedMs: how long the writers were paused. */
-  LastSuccess?: { At: string; Snapshot: string; Bytes: number; PausedMs?: number };
-  /** The next success removes it. Attempts: how often the scheduled run that is due has failed. */
-  LastError?: { At: string; Message: string; Attempts: number };
+  /**
+   * At: when the backup started. Snapshot: restic's id. PausedMs: how long the writers were paused. Warning: why old
+   * snapshots could not be removed.
+   */
+  LastSuccess?: { At: string; Snapshot: string; Bytes: number; PausedMs?: number; Warning?: string };
+  /**
+   * The next success removes it. Attempts: how often the scheduled run that is due has failed. DueSince: the time of the
+   * first scheduled run that failed.
+   */
+  LastError?: { At: string; Message: string; Attempts: number; DueSince?: string };
   /** DueAt: the time of the first scheduled run that has neither succeeded nor been given up. */
   Schedule?: { Text: string; Timezone: string; DueAt: string };
 }

@@ -10,6 +10,7 @@ import { type Labels, stackLabel } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { parseDurationMs } from '../syntax/duration.ts';
 import { parseSelector } from '../syntax/metric-selector.ts';
+import { defaultRetention, parseRetention, type Retention, retentionForm } from './backup-options.ts';
 import { isTimezone, scheduleFault } from './cron-schedule.ts';
 import { type DockerSocketTarget, dockerSocketTargets } from './docker-socket.ts';
 import { isolationForm, parseIsolation } from './isolation.ts';
@@ -108,6 +109,16 @@ export interface ServiceOptions {
   readonly 'volume.sticky': boolean | undefined;
   /** Whether the old and the new container of a slot may write one volume at the same time. */
   readonly 'volume.overlap': boolean;
+  /** The schedule for backups of its volumes, in the form of nextRunAt. */
+  readonly backup: string | undefined;
+  readonly 'backup.timezone': string;
+  readonly 'backup.keep': Retention;
+  /** `pause`: its tasks are paused for the end of the copy. `live`: they are not. */
+  readonly 'backup.mode': 'pause' | 'live';
+  /** In ms. */
+  readonly 'backup.maxPause': number;
+  /** A shell command for its task, whose output is saved in place of the files. */
+  readonly 'backup.dump': string | undefined;
   /** What answers on the Docker socket that its containers mount. */
   readonly dockerSocket: DockerSocketTarget;
 }
@@ -155,6 +166,12 @@ const options: { readonly [K in keyof ServiceOptions]: Option<ServiceOptions[K]>
   'autoscale.path': { absent: '/metrics', parse: parsePath },
   'volume.sticky': { absent: undefined, parse: (value) => oneOf(['true', 'false'], value) === 'true' },
   'volume.overlap': { absent: false, parse: (value) => oneOf(['true', 'false'], value) === 'true' },
+  backup: { absent: undefined, parse: parseSchedule },
+  'backup.timezone': { absent: 'UTC', parse: parseTimezone },
+  'backup.keep': { absent: defaultRetention, parse: parseKeep },
+  'backup.mode': { absent: 'pause', parse: (value) => oneOf(['pause', 'live'], value) },
+  'backup.maxPause': { absent: 30_000, parse: parseMaxPause },
+  'backup.dump': { absent: undefined, parse: parseCommand },
   dockerSocket: { absent: 'cluster', parse: (value) => oneOf(dockerSocketTargets, value) },
 };
 
@@ -230,6 +247,23 @@ export function checkOptionsForMode(labels: Labels, isJob: boolean): void {
     ? labels[optionLabel('cron')] === undefined && 'has no effect without a schedule (shoal.cron)'
     : 'is for jobs: only a service of mode replicated-job or global-job can have a schedule';
   if (wrong) throw new ShoalError('invalid-argument', `ServiceSpec.Labels: ${about} ${wrong}`);
+}
+
+/** Throws 'invalid-argument' when labels for backups contradict each other. */
+export function checkBackupOptions(labels: Labels): void {
+  const has = (option: keyof ServiceOptions) => optionLabel(option) in labels;
+  const refuse = (option: keyof ServiceOptions, why: string): never => {
+    throw new ShoalError(
+      'invalid-argument',
+      `ServiceSpec.Labels: ${optionLabel(option)} has no effect ${why}`,
+    );
+  };
+  const pauses = !has('backup.dump') && serviceOption(labels, 'backup.mode') === 'pause';
+  if (has('backup.mode') && has('backup.dump'))
+    refuse('backup.mode', 'with a dump command (shoal.backup.dump)');
+  if (has('backup.maxPause') && !pauses) refuse('backup.maxPause', 'on backups that don’t pause the tasks');
+  if (has('backup.timezone') && !has('backup'))
+    refuse('backup.timezone', 'without a schedule (shoal.backup)');
 }
 
 function readOption(option: keyof ServiceOptions, value: string): unknown {
@@ -339,6 +373,23 @@ function parseSchedule(value: string): string {
 function parseTimezone(value: string): string {
   if (isTimezone(value)) return value;
   throw new BadOption('must be a name of the time zone database (Europe/Berlin)');
+}
+
+function parseKeep(value: string): Retention {
+  const retention = parseRetention(value);
+  if (retention === undefined) throw new BadOption(`must be ${retentionForm}`);
+  return retention;
+}
+
+function parseMaxPause(value: string): number {
+  const durationMs = parseDurationMs(value) ?? 0;
+  if (durationMs >= 1 && durationMs <= 3_600_000) return Math.round(durationMs);
+  throw new BadOption('must be a duration, such as 10s or 2m, of an hour at most');
+}
+
+function parseCommand(value: string): string {
+  if (value.trim() !== '') return value;
+  throw new BadOption('must be a shell command that writes the dump to its standard output');
 }
 
 function parseRotate(value: string): Rotation {

@@ -1,6 +1,7 @@
 /** What the leader can ask of a node about its volumes. Requests, progress and responses are sent as JSON. */
 
 import type { VolumeMarker } from '../objects/volume.ts';
+import type { BackupRequests } from './backup-requests.ts';
 import type { TransferRequests } from './transfer-requests.ts';
 
 export interface VolumeSize {
@@ -36,7 +37,7 @@ export interface HostRequests {
 }
 
 /** Each member is `kind: { request; response; progress? }`. */
-export interface VolumeRequests extends HostRequests, TransferRequests {}
+export interface VolumeRequests extends HostRequests, TransferRequests, BackupRequests {}
 
 export type VolumeRequestKind = keyof VolumeRequests;
 export type VolumeRequestOf<Kind extends VolumeRequestKind> = VolumeRequests[Kind]['request'];

@@ -202,9 +202,12 @@ off() { # off H: SIGKILL the host's init; the kernel ends the whole pid namespac
   local p t0; p=$(pid_of "$1") || return 0
   kill -KILL "$p"; t0=$SECONDS
   # the thaw is needed should it be frozen: a frozen v1 group does not act on SIGKILL
-  thaw1 "$1"; while [[ -d /proc/$p && -n $(starttime "$p" || true) ]]; do (( SECONDS - t0 < 20 )) || die "$1 (pid $p) does not end"; sleep 0.01; done
+  thaw_all "$1"; while [[ -d /proc/$p && -n $(starttime "$p" || true) ]]; do (( SECONDS - t0 < 20 )) || die "$1 (pid $p) does not end"; sleep 0.01; done
   rm -f "$RUN/$1"/{pid,engine.pid,ready,go,docker.sock}; }
 thaw1() { local f=$CG/freezer/$LAB_NAME/$1/freezer.state; if [[ -f $f ]]; then echo THAWED >"$f"; fi; }
+thaw_all() { # also the host's paused containers
+  local f; while read -r f; do { echo THAWED >"$f"; } 2>/dev/null || true
+  done < <(find "$CG/freezer/$LAB_NAME/$1" -name freezer.state 2>/dev/null || true); }
 cables() { echo "p-$1" ${LAB_SECOND_NET:+"q-$1"}; }
 unplug() { local c; for c in $(cables "$1"); do swip link set "$c" down 2>/dev/null || true; done; }
 remove_cables() { local c; for c in $(cables "$1"); do swip link del "$c" 2>/dev/null || true; done; }

@@ -73,9 +73,10 @@ export function stateOf(answer: InspectAnswer): ContainerState {
 function healthOf({ State, Config }: InspectAnswer): ContainerState['health'] {
   const { Status, FailingStreak = 0 } = State.Health ?? {};
   if (Status !== 'unhealthy') return Status === 'starting' || Status === 'healthy' ? Status : 'none';
-  // The engine calls every container with a health check unhealthy once it has ended.
-  const hasFailed = FailingStreak >= (Config.Healthcheck?.Retries || defaultRetries);
-  return hasFailed || phaseOfStatus[State.Status] === 'running' ? 'unhealthy' : 'ended';
+  // The engine calls every container with a health check unhealthy once it has ended, and from a pause until the next
+  // check that passes.
+  if (FailingStreak >= (Config.Healthcheck?.Retries || defaultRetries)) return 'unhealthy';
+  return phaseOfStatus[State.Status] === 'running' ? 'paused' : 'ended';
 }
 
 function networkOf({

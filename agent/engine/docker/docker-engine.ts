@@ -29,6 +29,7 @@ import { type InspectAnswer, stateOf } from './container-state.ts';
 import { addressesInUse, containersAt } from './docker-addresses.ts';
 import { followEvents } from './docker-events.ts';
 import { DockerExecs } from './docker-execs.ts';
+import { DockerPauses } from './docker-pauses.ts';
 import { DockerStats } from './docker-stats.ts';
 import { DockerStorage } from './docker-storage.ts';
 import { DockerVolumes } from './docker-volumes.ts';
@@ -54,11 +55,14 @@ export interface DockerEngineOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log?: Log;
+  /** The command line of shoal-pause; absent: containers can't be paused. */
+  readonly pauseProgram?: readonly string[];
 }
 
 export class DockerEngine implements Engine {
   readonly execs: DockerExecs;
   readonly meter: DockerStats;
+  readonly pauses: DockerPauses | undefined;
   readonly storage: DockerStorage;
   readonly volumes: DockerVolumes;
   readonly #address: string;
@@ -73,6 +77,8 @@ export class DockerEngine implements Engine {
     this.#api = new EngineClient({ clock: options.clock, connectEngine: () => this.connect() });
     this.execs = new DockerExecs(this.#api);
     this.meter = new DockerStats(this.#api);
+    const { pauseProgram, address } = options;
+    this.pauses = pauseProgram && new DockerPauses(this.#api, [...pauseProgram, '--engine', address]);
     this.storage = new DockerStorage(this.#api);
     this.volumes = new DockerVolumes(this.#api, isLocalSocket(options.address));
     this.#clock = options.clock;

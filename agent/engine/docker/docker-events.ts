@@ -14,7 +14,7 @@ const lastReconnectMs = 2_000;
 const pingEveryMs = 5_000;
 /** Longer than a busy engine needs on a machine with few processors. */
 const pingTimeoutMs = 10_000;
-const watchedActions = ['start', 'die', 'oom', 'destroy', 'health_status', 'connect'] as const;
+const watchedActions = ['start', 'die', 'oom', 'destroy', 'health_status', 'unpause', 'connect'] as const;
 
 export interface EventSource {
   readonly api: EngineClient;

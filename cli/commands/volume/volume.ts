@@ -3,6 +3,7 @@
 import type { Command } from 'commander';
 import type { Context } from '../../client/command-context.ts';
 import { addExport, addImport } from './volume-archive.ts';
+import { addVolumeBackup } from './volume-backup.ts';
 import { addAssign, addRemove, addVolumeHints } from './volume-changes.ts';
 import { addInspect, addList } from './volume-list.ts';
 import { addMove } from './volume-move.ts';
@@ -17,5 +18,6 @@ export function addVolumeCommands(program: Command, context: Context): void {
   addImport(volume, context);
   addExport(volume, context);
   addRemove(volume, context);
+  addVolumeBackup(volume, context);
   addVolumeHints(volume);
 }

@@ -28,6 +28,8 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'POST /swarm/unlock': 'admin',
   'POST /swarm/update': 'admin',
   'POST /swarm/backup': 'admin',
+  'GET /swarm/backups': 'view',
+  'POST /swarm/backups': 'admin',
   'POST /swarm/restore': 'admin',
   'POST /swarm/import': 'admin',
 
@@ -35,6 +37,9 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'GET /swarm/volumes/:name': 'view',
   'GET /swarm/volume-warnings': 'view',
   'DELETE /swarm/volumes/:name': 'deploy',
+  'GET /swarm/volumes/:name/snapshots': 'deploy',
+  'POST /swarm/volumes/:name/backup': 'deploy',
+  'POST /swarm/volumes/:name/restore': 'deploy',
   'POST /swarm/volumes/:name/assign': 'deploy',
   'POST /swarm/volumes/:name/move': 'deploy',
   'POST /swarm/volumes/:name/cancel': 'deploy',

@@ -12,6 +12,7 @@ import {
   previousVersion,
   withoutNumber,
 } from '../../model/services/config-secret-versions.ts';
+import { checkBackupSecret } from '../../model/volumes/backup-credentials.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
 import { idMaker, jsonBody, managedCluster, pathOf } from '../http/request.ts';
@@ -62,6 +63,10 @@ async function rotate(
         Data === undefined
           ? previousVersion(cluster.store, kind, current, now, idMaker(host))
           : newVersion(cluster.store, kind, current, Data, now, idMaker(host));
+      for (const change of rotation.changes) {
+        if (change.kind === 'secret' && 'object' in change)
+          checkBackupSecret(cluster.store, change.object.Spec);
+      }
       if (rotation.changes.length > 0) await cluster.propose(rotation.changes);
       response.json(rotationResponse(rotation));
       return;

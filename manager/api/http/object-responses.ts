@@ -27,7 +27,14 @@ type ResponseObject = Record<string, unknown>;
 
 /** The response of GET /swarm; without the join tokens, the field Cluster of GET /info. */
 export function clusterResponse(cluster: Cluster, options: { tokens: boolean }): ResponseObject {
-  const { Private: _private, Users: _users, JoinTokens, DefaultAddrPool, ...shown } = cluster;
+  const {
+    Private: _private,
+    Users: _users,
+    Backup: _backup,
+    JoinTokens,
+    DefaultAddrPool,
+    ...shown
+  } = cluster;
   const pool = DefaultAddrPool.length === 0 ? null : DefaultAddrPool;
   return { ...shown, DefaultAddrPool: pool, ...(options.tokens ? { JoinTokens } : {}) };
 }

@@ -6,6 +6,7 @@ import type { Config, ConfigSpec, Secret, SecretSpec } from '../../../proto/obje
 import { type Change, newMeta } from '../../model/change.ts';
 import { type DataKind, earlierRemovals } from '../../model/services/config-secret-versions.ts';
 import type { View } from '../../model/view.ts';
+import { checkBackupSecret, refuseBackupSecretRemoval } from '../../model/volumes/backup-credentials.ts';
 import type { ApiHost } from '../api-host.ts';
 import { refuseEarlyTemplating } from '../http/api-versions.ts';
 import {
@@ -113,6 +114,7 @@ async function updateLabels(host: ApiHost, kind: DataKind, request: Request): Pr
     throw swarmError('invalid-argument', 'only updates to Labels are allowed');
   }
   const Spec = { ...current.Spec, Labels: spec.Labels };
+  if (kind === 'secret') checkBackupSecret(cluster.store, Spec);
   const object = { ...current, Spec, Version: { Index: version } };
   await commit(cluster, [{ op: 'update', kind, object } as Change]);
 }
@@ -121,6 +123,7 @@ async function removeObject(host: ApiHost, kind: DataKind, request: Request): Pr
   const cluster = await managedCluster(host, request);
   const { ID, Spec } = lookup(cluster.store, kind, pathOf(request, 'id'));
   refuseUsedData(kind, Spec.Name, cluster.store.find('service', kind, ID));
+  if (kind === 'secret') refuseBackupSecretRemoval(cluster.store, Spec.Name);
   const earlier = earlierRemovals(cluster.store, kind, Spec.Name);
   await commit(cluster, [{ op: 'remove', kind, id: ID } as Change, ...earlier]);
 }

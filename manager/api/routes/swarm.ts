@@ -2,6 +2,11 @@
 import { type Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { Cluster, Labels, SwarmSpec } from '../../../proto/objects/objects.ts';
+import {
+  backupSettingLabels,
+  backupSettingsOf,
+  checkBackupSettings,
+} from '../../../proto/options/backup-options.ts';
 import { checkClusterSettings } from '../../../proto/options/cluster-settings.ts';
 import { allowLabel, readGrants } from '../../../proto/options/privilege-grants.ts';
 import { lockedMessage } from '../../../proto/pki/credentials.ts';
@@ -10,6 +15,8 @@ import type { Random } from '../../../proto/runtime/runtime.ts';
 import { readReturnWithinMs } from '../../ca/re-enrolment.ts';
 import { beginRotation } from '../../ca/rotation.ts';
 import { withRotated } from '../../ca/tokens.ts';
+import type { View } from '../../model/view.ts';
+import { backupCredentials } from '../../model/volumes/backup-credentials.ts';
 import type { ApiHost, SwarmInitRequest } from '../api-host.ts';
 import { initForVersion } from '../http/api-versions.ts';
 import { clusterObject } from '../http/lookup.ts';
@@ -172,6 +179,7 @@ async function updateSwarm(host: ApiHost, request: Request): Promise<void> {
   const cluster = clusterObject(managed.store);
   const Spec = mergedSpec(cluster.Spec, change);
   checkSwarmSpec(cluster.Spec, Spec);
+  checkBackupTarget(managed.store, cluster.Spec.Labels, Spec.Labels);
   const changed = withLockKey({ ...cluster, Spec, Version: { Index: version } }, rotation, host.random);
   const object = rotatesRoot(cluster.Spec, Spec)
     ? await beginRotation(changed, { now: host.clock.now(), random: host.random })
@@ -226,6 +234,13 @@ function nonZero<T extends object>(value: T | undefined): Partial<T> {
 /** The labels that are new or have another value than in `before`. */
 function newLabels(after: Labels, before: Labels): Labels {
   return Object.fromEntries(Object.entries(after).filter(([label, value]) => before[label] !== value));
+}
+
+function checkBackupTarget(view: View, before: Labels, after: Labels): void {
+  if (Object.values(backupSettingLabels).every((label) => before[label] === after[label])) return;
+  checkBackupSettings(after);
+  const settings = backupSettingsOf(after);
+  if (settings) backupCredentials(view, settings);
 }
 
 /** 0 selects the default. The stored period stays valid, so that other settings can still be changed. */

@@ -25,6 +25,7 @@ import { maxReplicasOf } from '../../../proto/options/cluster-settings.ts';
 import { parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { privilegesOf, requireGrants } from '../../../proto/options/privilege-grants.ts';
 import {
+  checkBackupOptions,
   checkOptionsForMode,
   readServiceOptions,
   serviceOption,
@@ -124,6 +125,7 @@ export function checkServiceShape(spec: ServiceSpec, references: 'by-id' | 'by-n
   checkName(spec.Name);
   readServiceOptions(spec.Labels);
   checkOptionsForMode(spec.Labels, Boolean(spec.Mode.ReplicatedJob ?? spec.Mode.GlobalJob));
+  checkBackupOptions(spec.Labels);
   checkAutoscale(spec);
   const task = spec.TaskTemplate;
   checkResources(task);

@@ -1,7 +1,7 @@
 /**
  * Real programs as images, which build.sh makes out of Debian's packages. Every image also has busybox.
  *
- * - postgres: port 5432, trusts the user postgres from everywhere, data in /var/lib/postgresql/data; has psql and pg_isready.
+ * - postgres: port 5432, trusts the user postgres from everywhere, data in /var/lib/postgresql/data; has psql, pg_isready, pg_dump and pgbench.
  * - nginx: port 80, answers with its host name; /etc/nginx/conf.d/default.conf is the place for another server.
  * - redis: port 6379, data in /data; has redis-cli.
  * - glibc-client, musl-client: `resolve NAME` prints the addresses from getaddrinfo, and `resolve NAME COUNT` the median

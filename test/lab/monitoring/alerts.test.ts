@@ -1,6 +1,6 @@
 /** Prometheus watches three managers and a worker. Each alert fires when its fault is caused, and clears when that is repaired. */
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { queries, rules } from '../../deploy/monitoring-files.ts';
 import { formCluster, leaderHost } from '../cluster.ts';
 import { clockFile, library, ownClock } from '../fault-run/daemons.ts';
@@ -67,6 +67,33 @@ const faults: Readonly<Record<string, Fault>> = {
       await onWorker(`kill -STOP ${pid}`);
       await shoal('service', 'scale', '--detach', 'web=2');
       return () => onWorker(`kill -CONT ${pid}`);
+    },
+  },
+  'a backup target that is not mounted': {
+    alerts: {
+      ShoalBackupFailed: /^The last backup of the cluster failed/,
+      ShoalBackupOverdue: /^The scheduled backup of the cluster is overdue/,
+    },
+    async cause() {
+      const target = `/var/lib/${lab.name}/backups`;
+      await lab
+        .host(1)
+        .shoalWithInput('RESTIC_PASSWORD=one\nSHOAL_BACKUP_KEY=two', 'secret', 'create', 'backup', '-');
+      await shoal(
+        'swarm',
+        'update',
+        '--backup-target',
+        target,
+        '--backup-secret',
+        'backup',
+        '--backup-schedule',
+        '* * * * * *',
+      );
+      return async () => {
+        mkdirSync(target);
+        await shoal('swarm', 'update', '--backup-schedule', '');
+        await shoal('backup', 'upload');
+      };
     },
   },
   'a manager that is killed': {

@@ -84,7 +84,7 @@ export function importChange(
 }
 
 /** A record would stop the tasks on other nodes at once, even if the import then failed. */
-function checkUnrecorded(
+export function checkUnrecorded(
   view: View,
   name: string,
   holders: readonly ClusterNode[],
@@ -94,7 +94,7 @@ function checkUnrecorded(
   const nodes = holders.map(nodeName).sort().join(', ');
   if (holders.length > 0 && usersOf(view, name).length > 0)
     refuse(
-      `volume ${name} has no owner, and its services use the copies on ${nodes}. Import under another name, or choose an owner with "shoal volume assign ${name} NODE" first`,
+      `volume ${name} has no owner, and its services use the copies on ${nodes}. Use another name, or choose an owner with "shoal volume assign ${name} NODE" first`,
     );
   if (holders.length > 1 && !node)
     refuse(`nodes ${nodes} each have a volume ${name}: choose one with --node`);

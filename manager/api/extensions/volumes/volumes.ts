@@ -21,6 +21,8 @@ import { commit, idMaker, jsonBody, managedCluster, pathOf, strictFlag } from '.
 import { streamList } from '../../http/response-stream.ts';
 import { mountWarnings } from '../../validation/mount-warnings.ts';
 import { type Assignment, assignmentChanges, assignmentResponse } from './assignment.ts';
+import { backupReportRoutes } from './backup-report.ts';
+import { volumeBackupRoutes } from './backups.ts';
 import { moveRoutes } from './moves.ts';
 import { removalRoutes } from './removal.ts';
 import { visibleStore, volumeNameOf } from './volume-lookup.ts';
@@ -32,6 +34,8 @@ const routers: readonly ((host: ApiHost) => Router)[] = [
   assignRoutes,
   removalRoutes,
   moveRoutes,
+  volumeBackupRoutes,
+  backupReportRoutes,
 ];
 
 export function volumeRoutes(host: ApiHost): Router {

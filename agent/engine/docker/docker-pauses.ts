@@ -1,0 +1,116 @@
+/**
+ * Pauses containers of a Docker Engine for a limited time. The pause is held by a process of its own, shoal-pause, which
+ * resumes the containers at the deadline and when its input ends. So the pause also ends when shoald is killed or hangs.
+ */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { createInterface } from 'node:readline';
+import type { Readable } from 'node:stream';
+import type { EngineClient } from '../../../proto/engine/engine-client.ts';
+import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { delay, within } from '../../../proto/runtime/runtime.ts';
+import type { EnginePauses, Pause } from '../engine.ts';
+
+const resumeRetryMs = 1_000;
+const resumeAttempts = 600;
+
+/** The lines that shoal-pause prints, as JSON. `isInTime`: the containers were paused until its input ended. */
+type Report =
+  | { readonly event: 'paused' }
+  | { readonly event: 'failed'; readonly reason: string }
+  | { readonly event: 'resumed'; readonly isInTime: boolean; readonly pausedMs: number };
+
+export class DockerPauses implements EnginePauses {
+  readonly #api: EngineClient;
+  readonly #command: readonly string[];
+
+  /** `command` starts shoal-pause for this engine. */
+  constructor(api: EngineClient, command: readonly string[]) {
+    this.#api = api;
+    this.#command = command;
+  }
+
+  async isPaused(containerId: string): Promise<boolean> {
+    const { State } = await this.#api.get<{ State: { Paused?: boolean } }>(`/containers/${containerId}/json`);
+    return State.Paused === true;
+  }
+
+  async pause(containerIds: readonly string[], limitMs: number): Promise<Pause> {
+    const [file = '', ...parameters] = this.#command;
+    const child = spawn(file, [...parameters, '--limit-ms', String(limitMs), ...containerIds], {
+      detached: true,
+      stdio: ['pipe', 'pipe', 'ignore'],
+      cwd: '/',
+    });
+    child.stdin.on('error', () => {});
+    await once(child, 'spawn');
+    const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
+    const next = async (): Promise<Report | undefined> => {
+      const { value } = await lines.next();
+      return value === undefined ? undefined : JSON.parse(value);
+    };
+    const first = await next();
+    const ended = next().then(async (last) => {
+      if (last?.event === 'resumed') return last;
+      // The process was killed.
+      await this.resume(containerIds);
+      return { isInTime: false, pausedMs: 0 };
+    });
+    if (first?.event !== 'paused') {
+      await ended;
+      const reason = first?.event === 'failed' ? first.reason : 'shoal-pause has exited';
+      throw new ShoalError('unavailable', `the containers can't be paused: ${reason}`);
+    }
+    return { ended, end: () => void child.stdin.end() };
+  }
+
+  resume(containerIds: readonly string[]): Promise<void> {
+    return resumeAll(this.#api, containerIds);
+  }
+}
+
+/** The work of shoal-pause. */
+export async function holdPause(
+  api: EngineClient,
+  containerIds: readonly string[],
+  limitMs: number,
+  input: Readable,
+  print: (line: string) => void,
+): Promise<void> {
+  const { clock } = api;
+  const report = (one: Report) => print(JSON.stringify(one));
+  const startedMs = clock.monotonicMs();
+  const inputEnded = new Promise<true>((resolve) => input.once('close', () => resolve(true)).resume());
+  const pausing = Promise.allSettled(containerIds.map((id) => api.post(`/containers/${id}/pause`)));
+  const results = await within(clock, limitMs, pausing);
+  const failure = results
+    ? results.find((one) => one.status === 'rejected')?.reason
+    : 'the engine is too slow';
+  report(failure === undefined ? { event: 'paused' } : { event: 'failed', reason: messageOf(failure) });
+  const leftMs = limitMs - (clock.monotonicMs() - startedMs);
+  const isInTime = failure === undefined && (await within(clock, leftMs, inputEnded)) === true;
+  await resumeAll(api, containerIds);
+  if (!results) {
+    // A request that the engine has not answered may still pause its container.
+    await pausing;
+    await resumeAll(api, containerIds);
+  }
+  report({ event: 'resumed', isInTime, pausedMs: Math.round(clock.monotonicMs() - startedMs) });
+}
+
+/** Containers stay paused while an engine with live-restore restarts, so this waits for the engine. */
+async function resumeAll(api: EngineClient, containerIds: readonly string[]): Promise<void> {
+  const resume = async (id: string): Promise<void> => {
+    for (let attempt = 1; attempt <= resumeAttempts; attempt += 1) {
+      try {
+        await api.post(`/containers/${id}/unpause`);
+        return;
+      } catch (error) {
+        // The engine also refuses for a container that is not paused or is gone.
+        if (!isShoalError(error, 'unavailable')) return;
+      }
+      await delay(api.clock, resumeRetryMs);
+    }
+  };
+  await Promise.all(containerIds.map(resume));
+}

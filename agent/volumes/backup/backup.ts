@@ -1,0 +1,156 @@
+/**
+ * Backs up and restores this node's volumes. In: the leader's requests, with the credentials. Out: one restic snapshot for
+ * each volume, which has the volume's data as the directory `_data`; staging volumes that are filled from snapshots.
+ */
+import { dirname, join } from 'node:path';
+import pLimit from 'p-limit';
+import type { RepositoryAccess } from '../../../proto/backup/backup-secret.ts';
+import { Restic, volumeRepository } from '../../../proto/backup/restic.ts';
+import { type Snapshot, type SnapshotFacts, shortId } from '../../../proto/backup/snapshot-tags.ts';
+import { messageOf } from '../../../proto/runtime/errors.ts';
+import type { BackupRequest, BackupRequests, SavedVolume } from '../../../proto/volumes/backup-requests.ts';
+import type { VolumeCall, VolumeContext, VolumeHandlers } from '../handler-types.ts';
+import { dataEntry, type RecordedData, recordedData } from './data-directories.ts';
+import { stageDump } from './dump.ts';
+import { Journal } from './journal.ts';
+import { stageWithPause } from './paused-copy.ts';
+import { restoreSnapshot } from './restore.ts';
+
+type Call = VolumeCall<'backup'>;
+
+interface Source extends RecordedData {
+  readonly restic: Restic;
+  readonly stack: string;
+  /** The snapshots that an earlier attempt of the same run has made. */
+  readonly earlier: readonly Snapshot[];
+}
+
+export function backupHandlers(context: VolumeContext): VolumeHandlers<keyof BackupRequests> {
+  const journal = new Journal(context);
+  const backups = new Backups(context, journal);
+  const turns = new Map<string, Promise<unknown>>();
+  /** The request of a new leader waits until the programs of the cancelled one have exited. */
+  const inTurn = <T>(key: string, work: () => Promise<T>): Promise<T> => {
+    const turn = Promise.allSettled([turns.get(key)]).then(work);
+    turns.set(key, turn);
+    return turn.finally(() => turns.get(key) === turn && turns.delete(key));
+  };
+  return {
+    backup: async (request, call) => ({
+      saved: await inTurn(request.run, () => backups.save(request, call)),
+    }),
+    snapshots: async ({ access, name }, { signal }) => ({
+      snapshots: (await resticFor(context, access, name, signal).snapshots()) ?? [],
+    }),
+    async restore({ access, name, snapshot, staging }, { signal, progress }) {
+      progress({ text: `downloading and verifying snapshot ${shortId(snapshot)}` });
+      const restic = resticFor(context, access, name, signal);
+      await inTurn(staging, () =>
+        restoreSnapshot({ ...context, journal, signal }, restic, snapshot, staging),
+      );
+      return {};
+    },
+  };
+}
+
+function resticFor(
+  { clock, dataDir }: VolumeContext,
+  access: RepositoryAccess,
+  name: string,
+  signal: AbortSignal,
+): Restic {
+  const cacheDirectory = join(dataDir, 'restic-cache');
+  return new Restic({ access, repository: volumeRepository(name), clock, signal, cacheDirectory });
+}
+
+class Backups {
+  readonly #context: VolumeContext;
+  readonly #journal: Journal;
+  /** Volumes often have the same schedule. One at a time needs less space, and keeps the pauses short. */
+  readonly #oneAtATime = pLimit(1);
+
+  constructor(context: VolumeContext, journal: Journal) {
+    this.#context = context;
+    this.#journal = journal;
+  }
+
+  async save(request: BackupRequest, call: Call): Promise<SavedVolume[]> {
+    if (this.#oneAtATime.activeCount > 0) call.progress({ text: 'waiting for another backup on the node' });
+    // A wrong password or a target that is down is found before anything is paused.
+    const sources = await this.#oneAtATime(() => this.#open(request, call));
+    let saved = sources.flatMap(({ name, earlier }): SavedVolume[] =>
+      earlier.slice(-1).map(({ id, bytes }) => ({ name, snapshot: shortId(id), bytes })),
+    );
+    if (saved.length < sources.length) {
+      // The snapshots of one run must be of one moment.
+      for (const { restic, earlier } of sources) {
+        if (earlier.length > 0) await restic.forget(earlier.map(({ id }) => id));
+      }
+      saved = await this.#stageAndUpload(request, sources, call);
+    }
+    for (const [index, source] of sources.entries()) {
+      const applyRetention = () =>
+        source.restic.applyRetention(request.retention, factsOf(request, source, 0));
+      const warning = await this.#oneAtATime(applyRetention).catch(messageOf);
+      if (warning) saved[index] = { ...saved[index]!, warning };
+    }
+    call.signal.throwIfAborted();
+    return saved;
+  }
+
+  async #open(request: BackupRequest, { signal }: Call): Promise<Source[]> {
+    const sources: Source[] = [];
+    for (const volume of request.volumes) {
+      const data = await recordedData(this.#context.volumes, volume);
+      const restic = resticFor(this.#context, request.access, volume.name, signal);
+      const earlier = (await restic.open()).filter(({ run }) => run === request.run);
+      sources.push({ ...data, restic, stack: volume.stack, earlier });
+    }
+    return sources;
+  }
+
+  #stageAndUpload(
+    request: BackupRequest,
+    sources: Source[],
+    { signal, progress }: Call,
+  ): Promise<SavedVolume[]> {
+    const { method, paused } = request;
+    const context = { ...this.#context, journal: this.#journal, signal };
+    const upload = async (directories: readonly string[], dumpBytes?: number): Promise<SavedVolume[]> => {
+      const saved: SavedVolume[] = [];
+      for (const [index, source] of sources.entries()) {
+        progress({ text: `uploading ${source.name}` });
+        const bytes = dumpBytes ?? (await context.volumes.measure(source.name, signal))?.bytes ?? 0;
+        const facts = factsOf(request, source, bytes);
+        const id = await source.restic.backup(directories[index]!, dataEntry, facts, method.mode !== 'live');
+        saved.push({ name: source.name, snapshot: shortId(id), bytes });
+      }
+      return saved;
+    };
+    if (method.mode === 'live')
+      return this.#oneAtATime(() => upload(sources.map(({ directory }) => dirname(directory))));
+    if (method.mode === 'dump') {
+      // A slow command must not delay the backups of other services.
+      return this.#journal.withDirectories(sources.slice(0, 1), async ([staging = '']) => {
+        progress({ text: 'running the dump command' });
+        const bytes = await stageDump(context, method, staging);
+        const directories = sources.map(() => staging);
+        return this.#oneAtATime(() => upload(directories, bytes));
+      });
+    }
+    return this.#oneAtATime(() =>
+      this.#journal.withDirectories(sources, async (stagings) => {
+        progress({ text: 'making a local copy' });
+        const copies = sources.map((source, index) => ({ ...source, staging: stagings[index]! }));
+        const pausedMs = await stageWithPause(context, copies, paused, method.maxPauseMs);
+        return (await upload(stagings)).map((saved) => ({ ...saved, pausedMs }));
+      }),
+    );
+  }
+}
+
+function factsOf(request: BackupRequest, { name, stack }: Source, bytes: number): SnapshotFacts {
+  const { cluster, run, node, method, volumes } = request;
+  const together = volumes.map((volume) => volume.name).filter((other) => other !== name);
+  return { cluster, stack, run, mode: method.mode, node, bytes, together };
+}

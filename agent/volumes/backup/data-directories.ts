@@ -1,0 +1,45 @@
+/** Finds the directories of volumes, and checks the free space beside them. */
+import { statfs } from 'node:fs/promises';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import type { SourceVolume } from '../../../proto/volumes/transfer-requests.ts';
+import type { LocalVolumes } from '../local-volumes.ts';
+import { directoryOf, hasMarker } from '../transfer/data-swap.ts';
+
+/** The name of a volume's data in the engine's directory, in a staging directory and in a snapshot. */
+export const dataEntry = '_data';
+
+/** Left free for the tasks, which keep writing to the same disk. */
+const reserveBytes = 256 * 1024 * 1024;
+
+export interface RecordedData {
+  readonly name: string;
+  readonly directory: string;
+}
+
+/** Throws unless the node has the recorded copy: the backups of an empty volume would displace the good ones. */
+export async function recordedData(
+  volumes: LocalVolumes,
+  { name, marker }: SourceVolume,
+): Promise<RecordedData> {
+  const volume = await volumes.inspect(name);
+  if (volume && (!marker || hasMarker(volume, marker))) return { name, directory: directoryOf(volume) };
+  const message = `volume ${name} is missing or was replaced: see "shoal volume inspect ${name}"`;
+  throw new ShoalError('failed-precondition', message);
+}
+
+/** Throws 'disk-full' unless `bytes` fit on the disk of `directory`. `purpose` is a noun, such as "the dump". */
+export async function requireSpace(
+  directory: string,
+  bytes: number,
+  purpose: string,
+  remedy = '',
+): Promise<void> {
+  const { bavail, bsize, blocks } = await statfs(directory);
+  const needed = bytes + Math.min(reserveBytes, (blocks * bsize) / 20);
+  if (bavail * bsize >= needed) return;
+  const megabytes = (count: number) => `${Math.ceil(count / 1e6)} MB`;
+  throw new ShoalError(
+    'disk-full',
+    `${purpose} needs ${megabytes(needed)} on the disk of the volumes, which has ${megabytes(bavail * bsize)} free: free some space${remedy}`,
+  );
+}

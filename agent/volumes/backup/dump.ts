@@ -1,0 +1,88 @@
+/** Runs the user's dump command in a task. Its output goes to a file first, so that only a complete dump is uploaded. */
+import { mkdir, open } from 'node:fs/promises';
+import { join } from 'node:path';
+import { frames, streamNumbers } from '../../../proto/engine/stream-frames.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { withTimeout } from '../../../proto/runtime/run-program.ts';
+import { delay } from '../../../proto/runtime/runtime.ts';
+import { dumpFile } from '../../../proto/volumes/backup-requests.ts';
+import type { VolumeContext } from '../handler-types.ts';
+import { dataEntry, requireSpace } from './data-directories.ts';
+
+const dumpTimeoutHours = 6;
+const spaceCheckBytes = 16 * 1024 * 1024;
+const stderrLength = 300;
+/** After a command's output has ended, the engine needs a moment to report the exit code. */
+const exitCodeRetryMs = 50;
+const exitCodeRetries = 200;
+
+interface Context extends VolumeContext {
+  readonly signal: AbortSignal;
+}
+
+/** Writes `_data/dump` in the directory `staging`, and returns its length. */
+export async function stageDump(
+  context: Context,
+  { command, containerId }: { readonly command: string; readonly containerId: string },
+  staging: string,
+): Promise<number> {
+  const id = await context.engine.execs.create(containerId, {
+    command: ['/bin/sh', '-c', command],
+    ...{ env: [], user: '', workingDir: '', detachKeys: '' },
+    ...{ stdin: false, stdout: true, stderr: true, tty: false, privileged: false },
+  });
+  const late = `the dump command did not end within ${dumpTimeoutHours} hours`;
+  const { bytes, stderr } = await withTimeout(context, dumpTimeoutHours * 3_600_000, late, (signal) =>
+    saveOutput({ ...context, signal }, id, join(staging, dataEntry)),
+  );
+  const exitCode = await exitCodeOf(context, id);
+  if (exitCode === 0 && bytes > 0) return bytes;
+  const what = exitCode === 0 ? 'wrote nothing to its standard output' : `exited with status ${exitCode}`;
+  throw new ShoalError('failed-precondition', `the dump command ${what}${stderr && `: ${stderr}`}`);
+}
+
+async function saveOutput({ engine, signal }: Context, execId: string, directory: string) {
+  await mkdir(directory, { mode: 0o755 });
+  // Any user of a container may read the dump in the volume to which it is restored.
+  const file = await open(join(directory, dumpFile), 'wx', 0o644);
+  let bytes = 0;
+  let checkedBytes = 0;
+  let stderr = '';
+  try {
+    const stream = await engine.execs.start(execId, false);
+    const stop = () => void stream.destroy();
+    signal.addEventListener('abort', stop, { once: true });
+    try {
+      signal.throwIfAborted();
+      for await (const { stream: number, data } of frames(stream)) {
+        if (number !== streamNumbers.stdout) {
+          stderr = (stderr + data.toString()).slice(-stderrLength);
+          continue;
+        }
+        if (bytes >= checkedBytes) {
+          await requireSpace(directory, spaceCheckBytes, 'the rest of the dump');
+          checkedBytes = bytes + spaceCheckBytes;
+        }
+        await file.writeFile(data);
+        bytes += data.length;
+      }
+    } finally {
+      stop();
+    }
+  } catch (error) {
+    throw signal.aborted ? signal.reason : error;
+  } finally {
+    await file.close();
+  }
+  signal.throwIfAborted();
+  return { bytes, stderr: stderr.trim().replaceAll('\n', '; ') };
+}
+
+async function exitCodeOf({ engine, clock }: Context, execId: string): Promise<number> {
+  for (let attempt = 0; attempt < exitCodeRetries; attempt += 1) {
+    const { isRunning, exitCode } = await engine.execs.inspect(execId);
+    if (!isRunning) return exitCode;
+    await delay(clock, exitCodeRetryMs);
+  }
+  throw new ShoalError('unavailable', 'the output of the dump command ended while the command still ran');
+}

@@ -1,0 +1,164 @@
+/**
+ * Copies volumes as of one moment: a first pass while their writers run, and a second pass while all are paused. The
+ * copy is what the disk would have after a crash of the writers, from which databases recover.
+ */
+import { join } from 'node:path';
+import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { runProgram } from '../../../proto/runtime/run-program.ts';
+import { delay } from '../../../proto/runtime/runtime.ts';
+import { formatDurationMs } from '../../../proto/syntax/duration.ts';
+import type { EnginePauses } from '../../engine/engine.ts';
+import type { VolumeContainer } from '../../engine/engine-volumes.ts';
+import type { VolumeContext } from '../handler-types.ts';
+import { flushFileSystem } from '../transfer/programs.ts';
+import { dataEntry, type RecordedData, requireSpace } from './data-directories.ts';
+import type { Journal } from './journal.ts';
+
+const rsync = ['rsync', '-aHAXSx', '--numeric-ids', '--delete'];
+/** Files changed or vanished while they were read. */
+const changedStatuses = [23, 24];
+/** The second pass writes the new version of a file beside the old one, and the data grows meanwhile. */
+const spaceFactor = 1.2;
+const startWaitMs = 60_000;
+const startPollMs = 500;
+
+interface Context extends VolumeContext {
+  readonly journal: Journal;
+  readonly signal: AbortSignal;
+}
+
+interface Copy extends RecordedData {
+  /** An empty directory that gets the copy as `_data`. */
+  readonly staging: string;
+}
+
+/** Pauses the writers of the volumes `paused`. Returns for how long. */
+export async function stageWithPause(
+  context: Context,
+  copies: readonly Copy[],
+  paused: readonly string[],
+  maxPauseMs: number,
+): Promise<number> {
+  const { volumes, engine, journal, signal } = context;
+  const { pauses } = engine;
+  if (!pauses) throw new ShoalError('not-supported', 'the engine of this node can’t pause containers');
+  let bytes = 0;
+  for (const { name } of copies) bytes += (await volumes.measure(name, signal))?.diskBytes ?? 0;
+  for (const copy of copies) {
+    const remedy = ', or use the label shoal.backup.dump';
+    await requireSpace(copy.staging, bytes * spaceFactor, `the local copy of volume ${copy.name}`, remedy);
+  }
+  for (const copy of copies) {
+    // The disk then has little to write back during the pause.
+    await flushFileSystem(copy.directory, signal);
+    await copyOnce(context, copy, 'first');
+  }
+  const writers = await startedWriters(context, paused);
+  const running: string[] = [];
+  for (const { id, phase } of writers) {
+    // A container that the user has paused stays paused.
+    if (phase === 'running' && !(await pauses.isPaused(id))) running.push(id);
+  }
+  const copyRest = async (passSignal: AbortSignal): Promise<void> => {
+    for (const copy of copies) await copyOnce({ ...context, signal: passSignal }, copy, 'last');
+    await requireNoOtherWriter(context, pauses, paused, writers);
+  };
+  if (running.length === 0) return copyRest(signal).then(() => 0);
+  return journal.withPaused(running, () => whilePaused(pauses, running, maxPauseMs, signal, copyRest));
+}
+
+async function whilePaused(
+  pauses: EnginePauses,
+  containerIds: readonly string[],
+  maxPauseMs: number,
+  signal: AbortSignal,
+  work: (signal: AbortSignal) => Promise<void>,
+): Promise<number> {
+  const tooLong = new ShoalError(
+    'timeout',
+    `the copy was not complete when the pause of at most ${formatDurationMs(maxPauseMs)} ended: raise the label shoal.backup.max-pause, or use shoal.backup.dump`,
+  );
+  const pause = await pauses.pause(containerIds, maxPauseMs);
+  const resumed = new AbortController();
+  void pause.ended.then(() => resumed.abort(tooLong));
+  signal.addEventListener('abort', pause.end, { once: true });
+  const failure = await work(AbortSignal.any([signal, resumed.signal])).catch((error: unknown) => error);
+  signal.removeEventListener('abort', pause.end);
+  pause.end();
+  const { isInTime, pausedMs } = await pause.ended;
+  signal.throwIfAborted();
+  if (!isInTime) throw tooLong;
+  if (failure !== undefined) throw failure;
+  return pausedMs;
+}
+
+async function copyOnce({ clock, signal }: Context, copy: Copy, pass: 'first' | 'last'): Promise<void> {
+  // A write through mmap may change neither the size nor the time of a file.
+  const comparison = pass === 'last' ? ['--checksum'] : [];
+  const command = [...rsync, ...comparison, `${copy.directory}/`, join(copy.staging, dataEntry)];
+  const { status, stderr } = await runProgram(command, { clock, signal });
+  if (status === 0 || (pass === 'first' && changedStatuses.includes(status))) return;
+  const code = /no space left/i.test(stderr) ? 'disk-full' : 'internal';
+  const reason = stderr.split('\n').slice(-3).join('; ') || `status ${status}`;
+  throw new ShoalError(code, `rsync could not copy volume ${copy.name}: ${reason}`);
+}
+
+async function writersOf({ volumes }: Context, names: readonly string[]): Promise<VolumeContainer[]> {
+  const writers = new Map<string, VolumeContainer>();
+  for (const name of names) {
+    for (const container of await volumes.containersUsing(name)) {
+      if (container.isWriter) writers.set(container.id, container);
+    }
+  }
+  return [...writers.values()];
+}
+
+/** After a pause the engine no longer applies the start period of a health check, so a slow start would fail. */
+async function startedWriters(context: Context, names: readonly string[]): Promise<VolumeContainer[]> {
+  const { engine, clock, signal } = context;
+  const endMs = clock.monotonicMs() + startWaitMs;
+  for (;;) {
+    const writers = await writersOf(context, names);
+    let starting: string | undefined;
+    for (const { id, name, phase } of writers) {
+      if (phase === 'running' && (await engine.inspect(id)).health === 'starting') starting = name;
+    }
+    if (starting === undefined) return writers;
+    if (clock.monotonicMs() > endMs)
+      throw new ShoalError(
+        'timeout',
+        `container ${starting} has not passed its health check yet: try again later`,
+      );
+    await delay(clock, startPollMs);
+    signal.throwIfAborted();
+  }
+}
+
+/** Throws when a container was started, stopped or resumed since `before`. */
+async function requireNoOtherWriter(
+  context: Context,
+  pauses: EnginePauses,
+  names: readonly string[],
+  before: readonly VolumeContainer[],
+): Promise<void> {
+  const phases = new Map(before.map(({ id, phase }) => [id, phase]));
+  const after = await writersOf(context, names);
+  const changed = before.filter(
+    ({ id, phase }) => phase === 'running' && !after.some((one) => one.id === id),
+  );
+  for (const container of after) {
+    const { id, phase } = container;
+    const isQuiet = phase !== 'running' || (await pauses.isPaused(id).catch(falseIfGone));
+    if (!isQuiet || phase !== (phases.get(id) ?? 'created')) changed.push(container);
+  }
+  if (changed[0])
+    throw new ShoalError(
+      'conflict',
+      `container ${changed[0].name} started or stopped during the copy: try again`,
+    );
+}
+
+function falseIfGone(error: unknown): false {
+  if (isShoalError(error, 'not-found')) return false;
+  throw error;
+}

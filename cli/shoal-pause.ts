@@ -1,0 +1,37 @@
+/**
+ * shoal-pause, which pauses containers for a backup and resumes them whatever happens to shoald. In: `--engine ADDRESS
+ * --limit-ms NUMBER CONTAINER…`, and an input whose end ends the pause. Out: see agent/engine/docker/docker-pauses.ts.
+ */
+import { parseArgs } from 'node:util';
+import { connectEngine } from '../agent/engine/docker/connection.ts';
+import { holdPause } from '../agent/engine/docker/docker-pauses.ts';
+import { EngineClient } from '../proto/engine/engine-client.ts';
+import { setProcessName } from './daemon/service/process-name.ts';
+import { realClock } from './runtime.ts';
+
+const { values, positionals } = parseArgs({
+  options: { engine: { type: 'string' }, 'limit-ms': { type: 'string' } },
+  allowPositionals: true,
+});
+const { engine } = values;
+const limitMs = Number(values['limit-ms']);
+if (engine === undefined || !(limitMs > 0)) {
+  process.stderr.write('shoal-pause: shoald starts this program, with --engine ADDRESS --limit-ms NUMBER\n');
+  process.exit(2);
+}
+setProcessName('shoal-pause');
+// Nobody reads the output after shoald was killed.
+process.stdout.on('error', () => {});
+// A signal ends the pause early. Nothing is reported then, so that shoald does not use its copy.
+let isInterrupted = false;
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
+  process.on(signal, () => {
+    isInterrupted = true;
+    process.stdin.destroy();
+  });
+}
+const api = new EngineClient({ clock: realClock, connectEngine: () => connectEngine(engine) });
+await holdPause(api, positionals, limitMs, process.stdin, (line) => {
+  if (!isInterrupted) process.stdout.write(`${line}\n`);
+});
+process.stdin.destroy();

@@ -1,0 +1,177 @@
+/** Starts backups and restores of volumes, and lists their snapshots. The leader runs the operations; clients poll. */
+import { type Request, Router } from 'express';
+import type {
+  ListedSnapshot,
+  RestoreVolumeRequest,
+  RestoreVolumeResponse,
+} from '../../../../proto/api/backups.ts';
+import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
+import { volumeRepository } from '../../../../proto/backup/restic.ts';
+import type { Snapshot } from '../../../../proto/backup/snapshot-tags.ts';
+import { nodeName } from '../../../../proto/objects/node.ts';
+import type { ClusterNode } from '../../../../proto/objects/objects.ts';
+import { isS3Target } from '../../../../proto/options/backup-options.ts';
+import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import type { StartedOperation } from '../../../../proto/volumes/operations.ts';
+import { hasStack, outsideOfStacks, stackOfName, stackOfVolume } from '../../../model/access/ownership.ts';
+import { backupCredentials, backupSettings } from '../../../model/volumes/backup-credentials.ts';
+import { startBackup, volumesSavedWith } from '../../../model/volumes/backup-policy.ts';
+import { refusalOfHost } from '../../../model/volumes/operations.ts';
+import type { ApiHost, ManagedCluster } from '../../api-host.ts';
+import { lookupNode } from '../../http/lookup.ts';
+import {
+  commit,
+  idMaker,
+  jsonBody,
+  managedCluster,
+  pathOf,
+  query,
+  scopeOf,
+  unrestrictedCluster,
+} from '../../http/request.ts';
+import { requireSources } from './moves.ts';
+import {
+  chosenSnapshot,
+  defaultTarget,
+  namesRestoredWith,
+  nodeForSnapshots,
+  type Restored,
+  requireFiles,
+  restoreChanges,
+  snapshotOfRun,
+} from './restore-plan.ts';
+import { lookupVolume, requireNoOperation, volumeNameOf } from './volume-lookup.ts';
+
+export function volumeBackupRoutes(host: ApiHost): Router {
+  const routes = Router();
+  routes.post('/swarm/volumes/:name/backup', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    response.json(await retryOnConflict(() => backUp(host, cluster, pathOf(request, 'name'))));
+  });
+  routes.get('/swarm/volumes/:name/snapshots', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    const name = volumeNameOf(cluster.store, pathOf(request, 'name'));
+    const wanted = query(request, 'node');
+    const node = wanted
+      ? lookupNode(cluster, wanted)
+      : nodeForSnapshots(cluster.store, [name], cluster.nodeId);
+    const snapshots = await snapshotsOf(host, request, name, node);
+    response.json(snapshots.map(listedSnapshot));
+  });
+  routes.post('/swarm/volumes/:name/restore', async (request, response) => {
+    response.json(await restore(host, request, readRestoreRequest(jsonBody(request))));
+  });
+  return routes;
+}
+
+async function backUp(host: ApiHost, cluster: ManagedCluster, name: string): Promise<StartedOperation> {
+  const { store } = cluster;
+  const volume = lookupVolume(store, name);
+  volumeRepository(volume.Spec.Name);
+  backupSettings(store);
+  const volumes = volumesSavedWith(store, volume);
+  for (const one of volumes) requireNoOperation(one);
+  requireSources(store, volumes);
+  const ID = idMaker(host)();
+  await commit(cluster, startBackup(volumes, ID, host.clock.now(), false));
+  return { ID, Volumes: volumes.map(({ Spec }) => Spec.Name), Node: volume.Hostname };
+}
+
+/**
+ * The snapshots that were made for the caller's stacks. A name alone does not prove that: `shop_eu_db` counts as a name
+ * of `shop` once the stack `shop_eu` is gone.
+ */
+async function snapshotsOf(
+  host: ApiHost,
+  request: Request,
+  name: string,
+  node: ClusterNode,
+): Promise<Snapshot[]> {
+  volumeRepository(name);
+  // The caller may use the credentials, but not see them.
+  const { store, volumeHosts } = await unrestrictedCluster(host);
+  const { access } = backupCredentials(store);
+  const refusal = refusalOfHost(node);
+  if (refusal) throw new ShoalError('failed-precondition', refusal);
+  const { snapshots } = await volumeHosts
+    .request(node.ID, 'snapshots', { access, name })
+    .catch((cause: ShoalError) => {
+      throw new ShoalError(cause.code, `on node ${nodeName(node)}: ${cause.message}`, { cause });
+    });
+  return snapshots.filter(({ stack }) => hasStack(scopeOf(request).caller, stack || undefined));
+}
+
+async function restore(
+  host: ApiHost,
+  request: Request,
+  wanted: Required<RestoreVolumeRequest>,
+): Promise<RestoreVolumeResponse> {
+  const cluster = await managedCluster(host, request);
+  const { store } = cluster;
+  const from = volumeNameOf(store, pathOf(request, 'name'));
+  const to = wanted.As || from;
+  volumeRepository(to);
+  const { caller } = scopeOf(request);
+  if (!hasStack(caller, stackOfVolume(store, to)))
+    throw new ShoalError(
+      'permission-denied',
+      outsideOfStacks(caller, `volume ${to}`, stackOfName(store, to)),
+    );
+  const target = wanted.Node
+    ? lookupNode(cluster, wanted.Node)
+    : defaultTarget(store, from, to, cluster.nodeId);
+  const location = backupSettings(store).target;
+  const where = isS3Target(location) ? `in ${location}` : `in ${location} on node ${nodeName(target)}`;
+  const snapshot = chosenSnapshot(
+    from,
+    await snapshotsOf(host, request, from, target),
+    wanted.Snapshot,
+    where,
+  );
+  const restored: Restored[] = [{ from, to, snapshot }];
+  requireFiles({ from, to, snapshot });
+  for (const name of wanted.Alone || to !== from ? [] : namesRestoredWith(store, from, snapshot)) {
+    const all = await snapshotsOf(host, request, name, target);
+    restored.push({ from: name, to: name, snapshot: snapshotOfRun(name, all, snapshot) });
+  }
+  const ID = await retryOnConflict(async () => {
+    const options = { target, isForced: wanted.Force, now: host.clock.now(), newId: idMaker(host) };
+    const { id, changes } = restoreChanges(store, restored, options);
+    await commit(cluster, changes);
+    return id;
+  });
+  return {
+    ID,
+    Node: nodeName(target),
+    Volumes: restored.map((one) => one.to),
+    Snapshot: listedSnapshot(snapshot),
+    LeftOut: snapshot.together.filter((name) => !restored.some((one) => one.from === name)),
+  };
+}
+
+function readRestoreRequest(body: unknown): Required<RestoreVolumeRequest> {
+  const {
+    Snapshot = 'latest',
+    Node = '',
+    As = '',
+    Force = false,
+    Alone = false,
+    ...unknown
+  } = (body ?? {}) as Record<string, unknown>;
+  const areTexts = typeof Snapshot === 'string' && typeof Node === 'string' && typeof As === 'string';
+  if (
+    areTexts &&
+    typeof Force === 'boolean' &&
+    typeof Alone === 'boolean' &&
+    Object.keys(unknown).length === 0
+  )
+    return { Snapshot, Node, As, Force, Alone };
+  throw new ShoalError(
+    'invalid-argument',
+    'the body may have the strings Snapshot, Node and As, and the booleans Force and Alone',
+  );
+}
+
+function listedSnapshot({ id, time, bytes, mode, node, together }: Snapshot): ListedSnapshot {
+  return { ID: id, Time: time, Size: bytes, Mode: mode, Node: node, Together: together };
+}

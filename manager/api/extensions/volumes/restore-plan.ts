@@ -1,0 +1,154 @@
+/** Decides what a restore replaces and where, and makes the changes that start it. Pure. Refusals are thrown. */
+import { type Snapshot, shortId, snapshotsMatching } from '../../../../proto/backup/snapshot-tags.ts';
+import type { NewId, NodeId, VolumeId } from '../../../../proto/objects/ids.ts';
+import { nodeName } from '../../../../proto/objects/node.ts';
+import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
+import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { dumpFile, type RestoreOperation } from '../../../../proto/volumes/backup-requests.ts';
+import { stackOfVolume } from '../../../model/access/ownership.ts';
+import type { Change } from '../../../model/change.ts';
+import type { View } from '../../../model/view.ts';
+import { volumeNamed } from '../../../model/volumes/claims.ts';
+import { damageOf, nodesWithData } from '../../../model/volumes/copies.ts';
+import { refusalOfHost, refusalOfOverwrite } from '../../../model/volumes/operations.ts';
+import { newVolume } from '../../../model/volumes/records.ts';
+import { namesPlacedWith } from '../../../model/volumes/users.ts';
+import { checkUnrecorded } from './archive-plan.ts';
+import { requireNoOperation } from './volume-lookup.ts';
+
+/** A snapshot of the volume `from`, and the volume that gets its data. */
+export interface Restored {
+  readonly from: string;
+  readonly to: string;
+  readonly snapshot: Snapshot;
+}
+
+function refuse(message: string): never {
+  throw new ShoalError('failed-precondition', message);
+}
+
+/** The node of the first of the volumes that has one and is up; else the manager `self`. */
+export function nodeForSnapshots(view: View, names: readonly string[], self: NodeId): ClusterNode {
+  const owners = names.map(
+    (name) => view.get('node', volumeNamed(view, name)?.NodeID) ?? nodesWithData(view, name)[0],
+  );
+  return owners.find((node) => node && !refusalOfHost(node)) ?? view.get('node', self)!;
+}
+
+/** Where the volume `to` is restored without --node. A recorded volume never changes its node unasked. */
+export function defaultTarget(view: View, from: string, to: string, self: NodeId): ClusterNode {
+  const volume = volumeNamed(view, to);
+  if (!volume) return nodeForSnapshots(view, [to, from], self);
+  const owner = view.get('node', volume.NodeID);
+  const refusal = owner ? refusalOfHost(owner) : `node ${volume.Hostname} is not in the cluster`;
+  return owner && !refusal
+    ? owner
+    : refuse(
+        `volume ${to} can't be restored on its node, because ${refusal}: choose another one with --node`,
+      );
+}
+
+export function chosenSnapshot(
+  name: string,
+  all: readonly Snapshot[],
+  wanted: string,
+  where: string,
+): Snapshot {
+  const [snapshot, another] = snapshotsMatching(all, wanted);
+  if (another) throw new ShoalError('invalid-argument', `${wanted} is the start of several snapshots' ids`);
+  if (snapshot) return snapshot;
+  const fault =
+    all.length === 0
+      ? `has no snapshots ${where}`
+      : `has no snapshot ${wanted}: see "shoal volume snapshots ${name}"`;
+  throw new ShoalError('not-found', `volume ${name} ${fault}`);
+}
+
+/** A dump in the place of a database's files would leave it without its data. */
+export function requireFiles({ from, to, snapshot }: Restored): void {
+  if (snapshot.mode !== 'dump' || from !== to) return;
+  refuse(
+    `snapshot ${shortId(snapshot.id)} is the output of a dump command, not the files of volume ${from}. Restore it with "--as NAME": that volume then has the file "${dumpFile}", which you can load with the database's own tool (docs/volumes.md)`,
+  );
+}
+
+/** The volumes of the snapshot's run that tasks still mount together with `name`. */
+export function namesRestoredWith(view: View, name: string, { together }: Snapshot): string[] {
+  const owner = volumeNamed(view, name)?.NodeID;
+  return namesPlacedWith(view, name).filter(
+    (other) => together.includes(other) && (volumeNamed(view, other)?.NodeID ?? owner) === owner,
+  );
+}
+
+export function snapshotOfRun(name: string, all: readonly Snapshot[], { id, run }: Snapshot): Snapshot {
+  return (
+    all.findLast((snapshot) => snapshot.run === run) ??
+    refuse(
+      `volume ${name} was saved together with snapshot ${shortId(id)}, but its own snapshot of that time is missing: choose another snapshot, or add --alone`,
+    )
+  );
+}
+
+export function restoreChanges(
+  view: View,
+  restored: readonly Restored[],
+  { target, isForced, now, newId }: { target: ClusterNode; isForced: boolean; now: number; newId: NewId },
+): { readonly id: string; readonly changes: Change[] } {
+  const volumes = restored.map(({ from, to, snapshot }) => {
+    const recorded = volumeNamed(view, to);
+    if (recorded) requireNoOperation(recorded);
+    else checkUnrecorded(view, to, nodesWithData(view, to), target);
+    const stack = stackOfVolume(view, to) ?? (from === to ? snapshot.stack : undefined);
+    const volume: Volume = recorded ?? {
+      ...newVolume(newId<VolumeId>(), to, stack, target),
+      IsReserved: true,
+    };
+    return { volume, isNew: !recorded };
+  });
+  const replaced = volumes
+    .filter(({ volume }) => hasData(view, volume))
+    .map(({ volume }) => volume.Spec.Name);
+  if (replaced.length > 0 && !isForced) {
+    const subject =
+      replaced.length === 1
+        ? `volume ${replaced[0]} has`
+        : `volumes ${replaced.join(', ')} were saved together, and have`;
+    refuse(
+      `${subject} data. Add --force to replace it: the tasks are stopped for that, and the former data is kept for a week. Or restore to a new volume with --as NAME`,
+    );
+  }
+  const refusal = volumes.map(({ volume }) => refusalOfOverwrite(volume, target, isForced)).find(Boolean);
+  if (refusal) refuse(refusal);
+  const Operation: RestoreOperation = {
+    ID: newId(),
+    Kind: 'restore',
+    StartedAt: new Date(now).toISOString(),
+    Description: `being restored on node ${nodeName(target)}`,
+    Source: volumes[0]!.volume.NodeID,
+    Target: target.ID,
+    Step: 'prepare',
+    Snapshots: restored.map(({ from, to, snapshot }) => ({
+      From: from,
+      To: to,
+      ID: snapshot.id,
+      Bytes: snapshot.bytes,
+    })),
+    ...(isForced && { Force: true }),
+    // A task that started meanwhile would write to an empty volume, which the restore then replaces.
+    ...(volumes.some(({ volume }) => volume.IsReserved) && { StopsUsers: true }),
+  };
+  const changes = volumes.map(
+    ({ volume, isNew }): Change => ({
+      op: isNew ? 'create' : 'update',
+      kind: 'volume',
+      object: { ...volume, Operation },
+    }),
+  );
+  return { id: Operation.ID, changes };
+}
+
+/** A node that is down may have newer data than the snapshot. One that was removed, or has lost the volume, does not count. */
+function hasData(view: View, volume: Volume): boolean {
+  if (volume.IsReserved) return nodesWithData(view, volume.Spec.Name).length > 0;
+  return view.get('node', volume.NodeID) !== undefined && damageOf(view, volume) !== 'missing';
+}

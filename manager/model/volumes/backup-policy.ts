@@ -1,0 +1,85 @@
+/** Decides which service's labels apply to the backups of a volume, and which volumes are saved with it. Pure. */
+import {
+  type Labels,
+  type Service,
+  stackLabel,
+  type Volume,
+  type VolumeOperation,
+} from '../../../proto/objects/objects.ts';
+import type { BackupSchedule } from '../../../proto/options/backup-options.ts';
+import { optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
+import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import type { Change } from '../change.ts';
+import type { View } from '../view.ts';
+import { withOperation } from './operations.ts';
+import { followersOf, volumesPlacedWith } from './users.ts';
+
+export function hasBackupLabels(labels: Labels): boolean {
+  return Object.keys(labels).some((label) => label.startsWith(optionLabel('backup')));
+}
+
+/**
+ * Of the services that use the volume and have such labels: the one with a schedule, then a writer, then the first by
+ * name. A service of another stack never counts, because its retention would delete this stack's snapshots.
+ */
+export function backupServiceOf(view: View, volume: Volume): Service | undefined {
+  if (isSlotPin(volume.Spec.Name)) return undefined;
+  const stack = volume.Spec.Labels[stackLabel];
+  const hasSchedule = ({ Spec }: Service) => Number(scheduleOfLabels(Spec.Labels) !== undefined);
+  return followersOf(view, volume.Spec.Name)
+    .filter(
+      ({ service: { Spec } }) =>
+        hasBackupLabels(Spec.Labels) && (!stack || Spec.Labels[stackLabel] === stack),
+    )
+    .sort(
+      (left, right) =>
+        hasSchedule(right.service) - hasSchedule(left.service) ||
+        Number(right.isWritable) - Number(left.isWritable) ||
+        left.service.Spec.Name.localeCompare(right.service.Spec.Name),
+    )[0]?.service;
+}
+
+export function scheduleOfLabels(labels: Labels): BackupSchedule | undefined {
+  const text = serviceOption(labels, 'backup');
+  return text === undefined ? undefined : { text, timezone: serviceOption(labels, 'backup.timezone') };
+}
+
+/**
+ * The volume first, and then those that are saved as of the same moment: a database may keep its log in a second volume.
+ */
+export function volumesSavedWith(view: View, volume: Volume): Volume[] {
+  const service = backupServiceOf(view, volume);
+  const others = volumesPlacedWith(view, volume).filter(
+    (other) =>
+      other.ID !== volume.ID &&
+      other.NodeID === volume.NodeID &&
+      !other.IsReserved &&
+      !isSlotPin(other.Spec.Name) &&
+      other.Spec.Labels[stackLabel] === volume.Spec.Labels[stackLabel] &&
+      backupServiceOf(view, other)?.ID === service?.ID,
+  );
+  return [volume, ...others];
+}
+
+export interface BackupOperation extends VolumeOperation {
+  Kind: 'backup';
+  /** Only its failures count as attempts of the scheduled run. */
+  IsScheduled?: true;
+}
+
+/** The changes that start a backup of the volumes, none of which has an operation. */
+export function startBackup(
+  volumes: readonly Volume[],
+  ID: string,
+  now: number,
+  isScheduled: boolean,
+): Change[] {
+  const Operation: BackupOperation = {
+    ID,
+    Kind: 'backup',
+    StartedAt: new Date(now).toISOString(),
+    Description: 'being backed up',
+    ...(isScheduled && { IsScheduled: true }),
+  };
+  return withOperation(volumes, Operation);
+}

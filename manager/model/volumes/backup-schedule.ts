@@ -1,0 +1,105 @@
+/**
+ * Decides when a backup is due. In: a schedule, the stored state and the time. Out: the next state. Pure.
+ *
+ * A run stays due until it has succeeded or was given up, so a new leader continues it. One run replaces all that were
+ * missed.
+ */
+import type { BackupState } from '../../../proto/objects/volume.ts';
+import type { BackupSchedule } from '../../../proto/options/backup-options.ts';
+import { nextRunAt } from '../../../proto/options/cron-schedule.ts';
+import { beganAt, type Present } from '../stored-time.ts';
+
+/** After the first, second and third failure. Together they outlast a stale lock of restic, which takes 30 minutes. */
+const retryDelaysMs = [60_000, 10 * 60_000, 30 * 60_000];
+/** The maximum difference between the clocks of two leaders without a time being run twice. */
+const maximumClockDifferenceMs = 60_000;
+/** Longer than all retries. */
+const overdueAfterMs = 3_600_000;
+const runningOverdueAfterMs = 12 * 3_600_000;
+
+export type ScheduleStep =
+  | { readonly kind: 'store'; readonly state: BackupState }
+  | { readonly kind: 'wait'; readonly untilMs?: number }
+  | { readonly kind: 'run' };
+
+export function scheduleStep(
+  schedule: BackupSchedule | undefined,
+  state: BackupState = {},
+  present: Present,
+): ScheduleStep {
+  const { now } = present;
+  const { Schedule: stored, ...rest } = state;
+  if (!schedule) return stored ? { kind: 'store', state: rest } : { kind: 'wait' };
+  const wanted = { Text: schedule.text, Timezone: schedule.timezone, DueAt: '' };
+  const rescheduled = (afterMs: number): ScheduleStep => {
+    const next = advanced({ ...state, Schedule: wanted }, afterMs);
+    return stored || next.Schedule ? { kind: 'store', state: next } : { kind: 'wait' };
+  };
+  if (stored?.Text !== wanted.Text || stored.Timezone !== wanted.Timezone) return rescheduled(now);
+  const dueMs = Date.parse(stored.DueAt);
+  if (dueMs > now) {
+    // The stored time may have been computed while a clock was ahead.
+    const latestMs = nextAfter(stored, now + maximumClockDifferenceMs) ?? dueMs;
+    return latestMs < dueMs ? rescheduled(now + maximumClockDifferenceMs) : { kind: 'wait', untilMs: dueMs };
+  }
+  const { At = '', Attempts = 0 } = state.LastError ?? {};
+  if (Attempts === 0) return { kind: 'run' };
+  const failedMs = beganAt(Date.parse(At), present);
+  const untilMs = Math.min(
+    failedMs + (retryDelaysMs[Attempts - 1] ?? 0),
+    nextAfter(stored, failedMs) ?? Number.POSITIVE_INFINITY,
+  );
+  return untilMs > now ? { kind: 'wait', untilMs } : { kind: 'run' };
+}
+
+/** A backup that began at or after the due time is that run, whoever started it. */
+export function afterSuccess(
+  { LastError: _, ...state }: BackupState = {},
+  LastSuccess: NonNullable<BackupState['LastSuccess']>,
+  now: number,
+): BackupState {
+  const dueMs = Date.parse(state.Schedule?.DueAt ?? '');
+  const succeeded = { ...state, LastSuccess };
+  return dueMs <= Date.parse(LastSuccess.At) ? advanced(succeeded, Math.max(now, dueMs)) : succeeded;
+}
+
+export function afterFailure(
+  state: BackupState = {},
+  Message: string,
+  isScheduled: boolean,
+  now: number,
+): BackupState {
+  const Attempts = (state.LastError?.Attempts ?? 0) + Number(isScheduled);
+  const DueSince = state.LastError?.DueSince ?? (isScheduled ? state.Schedule?.DueAt : undefined);
+  const At = new Date(now).toISOString();
+  const failed = { ...state, LastError: { At, Message, Attempts, ...(DueSince && { DueSince }) } };
+  return Attempts > retryDelaysMs.length ? advanced(failed, now) : failed;
+}
+
+/** Whether no backup has succeeded long after a scheduled time, or from a failed run until the time of the next one. */
+export function isOverdue({ Schedule, LastError }: BackupState, isRunning: boolean, now: number): boolean {
+  if (!Schedule) return false;
+  if (LastError?.DueSince) {
+    const sinceMs = Date.parse(LastError.DueSince);
+    return now > Math.min(sinceMs + overdueAfterMs, nextAfter(Schedule, sinceMs) ?? now);
+  }
+  return now - Date.parse(Schedule.DueAt) > (isRunning ? runningOverdueAfterMs : overdueAfterMs);
+}
+
+/** The state with the first run after `afterMs` as the due one. */
+function advanced({ Schedule, LastError, ...rest }: BackupState, afterMs: number): BackupState {
+  const dueMs = Schedule && nextAfter(Schedule, afterMs);
+  return {
+    ...rest,
+    ...(LastError && { LastError: { ...LastError, Attempts: 0 } }),
+    ...(Schedule &&
+      dueMs !== undefined && { Schedule: { ...Schedule, DueAt: new Date(dueMs).toISOString() } }),
+  };
+}
+
+function nextAfter(
+  { Text, Timezone }: { Text: string; Timezone: string },
+  afterMs: number,
+): number | undefined {
+  return nextRunAt(Text, Timezone, afterMs);
+}

@@ -1,0 +1,33 @@
+/** The gauges about backups: names, descriptions, and how each follows from a backup's state. Pure. */
+import type { BackupStatus } from '../../../proto/api/backups.ts';
+
+export interface BackupGauge {
+  readonly name: string;
+  readonly help: string;
+  /** Undefined: the backup has no such series. */
+  read(status: BackupStatus): number | undefined;
+}
+
+export const backupGauges: readonly BackupGauge[] = [
+  {
+    name: 'shoal_backup_last_success_timestamp_seconds',
+    help: 'When the last successful backup started',
+    read: ({ LastSuccess }) => LastSuccess && Date.parse(LastSuccess.At) / 1000,
+  },
+  {
+    name: 'shoal_backup_failed',
+    help: 'Whether the last attempt to make a backup failed',
+    read: ({ LastError }) => Number(LastError !== undefined),
+  },
+  {
+    name: 'shoal_backup_overdue',
+    help: 'Whether a scheduled backup has not been made long after its time',
+    read: ({ IsOverdue }) => Number(IsOverdue),
+  },
+  {
+    name: 'shoal_backup_pause_seconds',
+    help: 'How long the last successful backup paused the tasks',
+    read: ({ LastSuccess }) =>
+      LastSuccess?.PausedMs === undefined ? undefined : LastSuccess.PausedMs / 1000,
+  },
+];

@@ -1,0 +1,128 @@
+/**
+ * Runs backups and restores of volumes. In: their operations in the records. Out: requests with the credentials to the
+ * one node that does the work, and the state of the backups in the records.
+ */
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import { type Labels, type Service, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
+import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import type {
+  BackupMethod,
+  BackupRequest,
+  RestoreOperation,
+  SavedVolume,
+} from '../../../proto/volumes/backup-requests.ts';
+import type { VolumeRequestOf, VolumeResponseOf } from '../../../proto/volumes/requests.ts';
+import type { View } from '../../model/view.ts';
+import { backupCredentials } from '../../model/volumes/backup-credentials.ts';
+import { type BackupOperation, backupServiceOf } from '../../model/volumes/backup-policy.ts';
+import { afterFailure, afterSuccess } from '../../model/volumes/backup-schedule.ts';
+import { refusalOfSource, sourceOf } from '../../model/volumes/operations.ts';
+import { liveTasksOf, namesPlacedWith } from '../../model/volumes/users.ts';
+import type { OperationRun } from '../operations/operation-run.ts';
+import { replaceData } from '../operations/replace-data.ts';
+
+export async function runBackup(run: OperationRun<BackupOperation>): Promise<void> {
+  const { clock } = run.context;
+  const { StartedAt, IsScheduled = false } = run.operation;
+  let saved: readonly SavedVolume[];
+  try {
+    ({ saved } = await ask(run, run.volumes()[0]!.NodeID, 'backup', () => backupRequest(run)));
+  } catch (thrown) {
+    const reason: unknown = run.signal.aborted ? run.signal.reason : thrown;
+    if (isShoalError(reason, 'not-leader')) throw reason;
+    const error = messageOf(reason);
+    const change = (volume: Volume) => ({
+      ...volume,
+      Backup: afterFailure(volume.Backup, error, IsScheduled, clock.now()),
+    });
+    await run.end({ error, change });
+    throw reason;
+  }
+  await run.end({
+    change(volume) {
+      const { snapshot, bytes, pausedMs, warning } = saved.find(({ name }) => name === volume.Spec.Name)!;
+      const success = {
+        At: StartedAt,
+        Snapshot: snapshot,
+        Bytes: bytes,
+        ...(pausedMs !== undefined && { PausedMs: pausedMs }),
+        ...(warning !== undefined && { Warning: warning }),
+      };
+      return { ...volume, Backup: afterSuccess(volume.Backup, success, clock.now()) };
+    },
+  });
+}
+
+export function runRestore(run: OperationRun<RestoreOperation>): Promise<void> {
+  const snapshotOf = ({ Spec }: Volume) => run.operation.Snapshots.find(({ To }) => To === Spec.Name)!;
+  return replaceData(run, {
+    prepare: async (volume) => ({ freeBytes: snapshotOf(volume).Bytes }),
+    async fill(volume, staging) {
+      const { From: name, ID: snapshot } = snapshotOf(volume);
+      const request = () => ({ access: backupCredentials(run.view).access, name, snapshot, staging });
+      await ask(run, run.operation.Target, 'restore', request);
+    },
+  });
+}
+
+/** Repeats the request while the node is unreachable, but not when the node reports that a step took too long. */
+function ask<Kind extends 'backup' | 'restore'>(
+  run: Pick<OperationRun, 'retrying' | 'requestOnce' | 'report'>,
+  nodeId: NodeId,
+  kind: Kind,
+  request: () => VolumeRequestOf<Kind>,
+): Promise<VolumeResponseOf<Kind>> {
+  const onProgress = (progress: unknown) => run.report({ Text: (progress as { text: string }).text });
+  return run.retrying(() =>
+    run.requestOnce(nodeId, kind, request(), { onProgress }).catch((cause: unknown) => {
+      throw isShoalError(cause, 'timeout')
+        ? new ShoalError('failed-precondition', cause.message, { cause })
+        : cause;
+    }),
+  );
+}
+
+function backupRequest(run: OperationRun<BackupOperation>): BackupRequest {
+  const { view } = run;
+  const volumes = run.volumes();
+  const first = volumes[0]!;
+  const refusal = volumes.map((volume) => refusalOfSource(view, volume)).find(Boolean);
+  if (refusal) throw new ShoalError('failed-precondition', refusal);
+  const service = backupServiceOf(view, first);
+  return {
+    access: backupCredentials(view).access,
+    cluster: view.cluster()?.ID ?? '',
+    run: run.id,
+    node: run.nodeName(first.NodeID),
+    volumes: volumes.map((volume) => ({ ...sourceOf(volume), stack: volume.Spec.Labels[stackLabel] ?? '' })),
+    paused: [...new Set(volumes.flatMap(({ Spec }) => namesPlacedWith(view, Spec.Name)))].filter(
+      (name) => !isSlotPin(name),
+    ),
+    method: methodOf(view, first, service),
+    retention: serviceOption(labelsOf(service), 'backup.keep'),
+  };
+}
+
+function labelsOf(service: Service | undefined): Labels {
+  return service?.Spec.Labels ?? {};
+}
+
+function methodOf(view: View, volume: Volume, service: Service | undefined): BackupMethod {
+  const labels = labelsOf(service);
+  const command = serviceOption(labels, 'backup.dump');
+  if (command === undefined) {
+    const mode = serviceOption(labels, 'backup.mode');
+    return mode === 'live' ? { mode } : { mode, maxPauseMs: serviceOption(labels, 'backup.maxPause') };
+  }
+  const task = liveTasksOf(view, volume).find(
+    ({ ServiceID, Status }) => ServiceID === service?.ID && Status.State === 'running',
+  );
+  const containerId = task?.Status.ContainerStatus?.ContainerID;
+  if (containerId) return { mode: 'dump', command, containerId };
+  throw new ShoalError(
+    'failed-precondition',
+    `service ${service?.Spec.Name} has no running task for its dump command`,
+  );
+}

@@ -1,0 +1,180 @@
+/**
+ * Saves the cluster's own backup to the backup target. In: the cluster's settings, and its state as a sealed file. Out:
+ * restic snapshots, and their state in the cluster's object. The leader has a timer only while there is a schedule.
+ */
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { buffer } from 'node:stream/consumers';
+import { clusterEntry, clusterRepository, Restic } from '../../../proto/backup/restic.ts';
+import { shortId } from '../../../proto/backup/snapshot-tags.ts';
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
+import type { BackupState } from '../../../proto/objects/objects.ts';
+import { backupSettingsOf } from '../../../proto/options/backup-options.ts';
+import { replaceFile } from '../../../proto/runtime/durable-file.ts';
+import { asShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { withTimeout } from '../../../proto/runtime/run-program.ts';
+import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
+import type { Propose } from '../../model/change.ts';
+import type { Commit } from '../../model/store-event.ts';
+import type { View } from '../../model/view.ts';
+import {
+  backupCredentials,
+  backupSettings,
+  requireClusterKey,
+} from '../../model/volumes/backup-credentials.ts';
+import { afterFailure, afterSuccess, scheduleStep } from '../../model/volumes/backup-schedule.ts';
+
+const uploadTimeoutMinutes = 30;
+const proposalRetryMs = 5_000;
+/** The clock may be corrected while the leader waits. */
+const longestWaitMs = 600_000;
+
+type Success = NonNullable<BackupState['LastSuccess']>;
+
+export interface ClusterBackupOptions {
+  readonly store: View;
+  readonly propose: Propose;
+  /** The cluster's present state as a backup file. */
+  readonly sealedBackup: (key: string) => Promise<AsyncIterable<Uint8Array>>;
+  readonly selfNodeId: string;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+/** The leader's component for the schedule. */
+export class ClusterBackups {
+  readonly #options: ClusterBackupOptions;
+  readonly #stopped = new AbortController();
+  #timer: Timer | undefined;
+  #isBusy = false;
+
+  constructor(options: ClusterBackupOptions) {
+    this.#options = options;
+  }
+
+  start(): void {
+    this.#step();
+  }
+
+  onCommit(commit: Commit): void {
+    if (commit.kind !== 'changed' || commit.events.some(({ kind }) => kind === 'cluster')) this.#step();
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.#stopped.abort(new ShoalError('not-leader', 'this manager no longer leads'));
+  }
+
+  #step(): void {
+    const { store, clock } = this.#options;
+    const cluster = store.cluster();
+    const { signal } = this.#stopped;
+    if (!cluster || this.#isBusy || signal.aborted) return;
+    this.#timer?.cancel();
+    const now = clock.now();
+    const step = scheduleStep(backupSettingsOf(cluster.Spec.Labels)?.schedule, cluster.Backup, { now });
+    if (step.kind === 'wait') {
+      if (step.untilMs !== undefined) this.#stepAfter(Math.min(step.untilMs - now, longestWaitMs));
+      return;
+    }
+    this.#isBusy = true;
+    // The name of the run lets the next leader see that it was made.
+    const run = `scheduled-${Date.parse(cluster.Backup?.Schedule?.DueAt ?? '')}`;
+    const work =
+      step.kind === 'store'
+        ? storeState(this.#options, () => step.state)
+        : backUpCluster(this.#options, run, signal);
+    void work
+      .then(
+        () => 0,
+        () => proposalRetryMs,
+      )
+      .then((waitMs) => {
+        this.#isBusy = false;
+        if (!signal.aborted) this.#stepAfter(waitMs);
+      });
+  }
+
+  #stepAfter(waitMs: number): void {
+    this.#timer = this.#options.clock.after(waitMs, () => this.#step());
+  }
+}
+
+/** Uploads a backup from this manager, and stores the success or the error. Only scheduled runs have `leading`. */
+export async function backUpCluster(
+  options: ClusterBackupOptions,
+  run: string,
+  leading?: AbortSignal,
+): Promise<Success> {
+  const { store, clock, log, selfNodeId } = options;
+  const self = store.get('node', selfNodeId as NodeId);
+  const node = self ? nodeName(self) : selfNodeId;
+  const late = `the upload did not end within ${uploadTimeoutMinutes} minutes`;
+  let success: Success;
+  try {
+    success = await withTimeout({ clock, signal: leading }, uploadTimeoutMinutes * 60_000, late, (signal) =>
+      upload(options, { run, node }, signal),
+    );
+  } catch (cause) {
+    leading?.throwIfAborted();
+    const error = new ShoalError(asShoalError(cause).code, `node ${node}: ${messageOf(cause)}`, { cause });
+    log.warn({ error: error.message }, 'the backup of the cluster failed');
+    await storeState(options, (state) =>
+      afterFailure(state, error.message, leading !== undefined, clock.now()),
+    );
+    throw error;
+  }
+  await storeState(options, (state) => afterSuccess(state, success, clock.now()));
+  return success;
+}
+
+async function upload(
+  { store, clock, sealedBackup }: ClusterBackupOptions,
+  { run, node }: { run: string; node: string },
+  signal: AbortSignal,
+): Promise<Success> {
+  const At = new Date(clock.now()).toISOString();
+  const settings = backupSettings(store);
+  const credentials = backupCredentials(store, settings);
+  const key = requireClusterKey(credentials, settings.secret);
+  const restic = new Restic({ access: credentials.access, repository: clusterRepository, clock, signal });
+  const cluster = store.cluster()?.ID ?? '';
+  const earlier = (await restic.open()).find(
+    (snapshot) => snapshot.run === run && snapshot.cluster === cluster,
+  );
+  // A cluster that was restored from this snapshot also finds it here.
+  if (earlier) {
+    const dueMs = Date.parse(store.cluster()?.Backup?.Schedule?.DueAt ?? earlier.time);
+    // The clock of the leader that made it may have been behind.
+    return {
+      At: new Date(Math.max(Date.parse(earlier.time), dueMs)).toISOString(),
+      Snapshot: shortId(earlier.id),
+      Bytes: earlier.bytes,
+    };
+  }
+  const file = await buffer(await sealedBackup(key));
+  const facts = { cluster, stack: '', run, mode: 'cluster', node, bytes: file.length, together: [] };
+  // restic would save a truncated input as a complete snapshot, so it gets a file.
+  const directory = await mkdtemp(join(tmpdir(), 'shoal-cluster-backup-'));
+  try {
+    await replaceFile(join(directory, clusterEntry), file, { flush: false });
+    const id = await restic.backup(directory, clusterEntry, facts, true);
+    const Warning = await restic.applyRetention(settings.retention, facts).catch(messageOf);
+    return { At, Snapshot: shortId(id), Bytes: file.length, ...(Warning && { Warning }) };
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+async function storeState(
+  { store, propose }: ClusterBackupOptions,
+  change: (state: BackupState | undefined) => BackupState,
+): Promise<void> {
+  const cluster = store.cluster();
+  if (!cluster) return;
+  await propose([
+    { op: 'merge', kind: 'cluster', id: cluster.ID, fields: { Backup: change(cluster.Backup) } },
+  ]);
+}

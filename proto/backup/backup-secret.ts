@@ -1,0 +1,78 @@
+/** Reads the credentials for backups from the content of a secret or a file. Errors never repeat that content. */
+import { isS3Target } from '../options/backup-options.ts';
+import { ShoalError } from '../runtime/errors.ts';
+import { parseEnvFile } from '../syntax/env-file.ts';
+
+/** Other variables of restic would run commands on the nodes, or read their files. */
+const resticVariables = [
+  'RESTIC_PASSWORD',
+  'AWS_ACCESS_KEY_ID',
+  'AWS_SECRET_ACCESS_KEY',
+  'AWS_SESSION_TOKEN',
+  'AWS_DEFAULT_REGION',
+];
+export const clusterKeyVariable = 'SHOAL_BACKUP_KEY';
+
+/** Where repositories are, and restic's variables for them. */
+export interface RepositoryAccess {
+  readonly target: string;
+  readonly environment: Readonly<Record<string, string>>;
+}
+
+export interface BackupCredentials {
+  readonly access: RepositoryAccess;
+  /**
+   * Encrypts the cluster's own backup once more, and stays on the managers. Workers get the restic password, which must
+   * not give them the cluster's CA key and secrets.
+   */
+  readonly clusterKey: string | undefined;
+}
+
+/** `source` begins the messages, such as "secret backup". Throws 'invalid-argument'. */
+export function readBackupCredentials(
+  source: string,
+  content: Uint8Array,
+  target: string,
+): BackupCredentials {
+  const { [clusterKeyVariable]: clusterKey, ...environment } = readBackupVariables(source, content);
+  // Without keys, restic would look for others on the node and at the metadata service of a cloud.
+  const needed = resticVariables.slice(0, isS3Target(target) ? 3 : 1);
+  const missing = needed.filter((name) => !(name in environment));
+  if (missing.length > 0) throw invalid(source, `lacks ${missing.join(' and ')}: add a line NAME=value`);
+  if (clusterKey !== undefined && Object.values(environment).includes(clusterKey))
+    throw invalid(source, `must have a value for ${clusterKeyVariable} that no other variable has`);
+  return { access: { target, environment }, clusterKey };
+}
+
+export function readBackupVariables(source: string, content: Uint8Array): Record<string, string> {
+  const known = [...resticVariables, clusterKeyVariable];
+  const form = `It must have lines NAME=value, with these names: ${known.join(', ')}`;
+  let variables: ReturnType<typeof parseEnvFile>;
+  try {
+    variables = parseEnvFile(source, content);
+  } catch {
+    throw invalid(source, `is not a file of variables. ${form}`);
+  }
+  const values: Record<string, string> = {};
+  for (const [name, value] of variables) {
+    if (!known.includes(name)) {
+      // A line may be a bare password.
+      const which = value && /^(RESTIC|AWS|SHOAL)_[A-Z_]+$/.test(name) ? `the variable ${name}` : 'a line';
+      throw invalid(source, `has ${which}, which is not supported. ${form}`);
+    }
+    if (!value) throw invalid(source, `has no value for ${name}`);
+    if (name in values) throw invalid(source, `has ${name} twice`);
+    // A shell that reads the same file would get another value, with which plain restic can't open the backups.
+    if (/[\s'"`$\\;&|<>()\p{Cc}]|(^|:)~/u.test(value))
+      throw invalid(
+        source,
+        `has spaces, quotes or other special characters of shells in ${name}: remove them`,
+      );
+    values[name] = value;
+  }
+  return values;
+}
+
+function invalid(source: string, fault: string): ShoalError {
+  return new ShoalError('invalid-argument', `${source} ${fault}`);
+}

@@ -1,0 +1,111 @@
+/** The values of the labels for backups, and the cluster's settings for them. Pure. */
+import type { Labels } from '../objects/objects.ts';
+import { ShoalError } from '../runtime/errors.ts';
+import { isTimezone, scheduleFault } from './cron-schedule.ts';
+
+/** Labels of the cluster's spec. The last three are about the cluster's own backup. An empty value counts as absent. */
+export const backupSettingLabels = {
+  target: 'shoal.backup.target',
+  secret: 'shoal.backup.secret',
+  schedule: 'shoal.backup',
+  timezone: 'shoal.backup.timezone',
+  keep: 'shoal.backup.keep',
+} as const;
+
+const retentionRules = ['last', 'hourly', 'daily', 'weekly', 'monthly', 'yearly'] as const;
+
+/** How many snapshots each of restic's rules keeps. Without any rule, all are kept. */
+export type Retention = { readonly [Rule in (typeof retentionRules)[number]]?: number };
+
+export const defaultRetentionText = 'last=10,daily=7,weekly=4,monthly=6';
+export const defaultRetention: Retention = parseRetention(defaultRetentionText)!;
+export const retentionForm = `all, a number of snapshots, or rules such as last=3,daily=7 (${retentionRules.join(', ')})`;
+
+export function parseRetention(text: string): Retention | undefined {
+  if (text === 'all') return {};
+  const retention: Record<string, number> = {};
+  for (const part of (/^\d+$/.test(text) ? `last=${text}` : text).split(',')) {
+    const [, rule = '', count] = /^(\w+)=([1-9]\d{0,4})$/.exec(part.trim()) ?? [];
+    if (!retentionRules.some((known) => known === rule) || rule in retention) return undefined;
+    retention[rule] = Number(count);
+  }
+  return retention;
+}
+
+export interface BackupSchedule {
+  readonly text: string;
+  readonly timezone: string;
+}
+
+export interface BackupSettings {
+  readonly target: string;
+  /** The name of the secret with the credentials. */
+  readonly secret: string;
+  /** Of the cluster's own backup. */
+  readonly schedule: BackupSchedule | undefined;
+  readonly retention: Retention;
+}
+
+/** Undefined while the cluster has no valid target. */
+export function backupSettingsOf(labels: Labels | undefined): BackupSettings | undefined {
+  const { target, secret, schedule, timezone, keep } = valuesOf(labels ?? {});
+  // Managers of earlier releases store any value.
+  if (!target || !secret || firstFault(labels ?? {}) !== undefined) return undefined;
+  return {
+    target: withoutEndSlash(target),
+    secret,
+    schedule: schedule ? { text: schedule, timezone: timezone || 'UTC' } : undefined,
+    retention: parseRetention(keep) ?? defaultRetention,
+  };
+}
+
+/** Throws 'invalid-argument' for invalid or incomplete settings. */
+export function checkBackupSettings(labels: Labels): void {
+  const fault = firstFault(labels);
+  if (fault !== undefined) throw new ShoalError('invalid-argument', `Spec.Labels: ${fault}`);
+}
+
+function valuesOf(labels: Labels): Record<keyof typeof backupSettingLabels, string> {
+  const { target, secret, schedule, timezone, keep } = backupSettingLabels;
+  return {
+    target: labels[target] ?? '',
+    secret: labels[secret] ?? '',
+    schedule: labels[schedule] ?? '',
+    timezone: labels[timezone] ?? '',
+    keep: labels[keep] ?? '',
+  };
+}
+
+function firstFault(labels: Labels): string | undefined {
+  const { target, secret, schedule, timezone, keep } = valuesOf(labels);
+  const names = backupSettingLabels;
+  // The value is not repeated, because it may contain a password.
+  if (target && !isBackupTarget(target)) return `${names.target} must be ${targetForm}`;
+  if (!target !== !secret)
+    return `${names.target} and ${names.secret} are set and removed together (--backup-target, --backup-secret)`;
+  if (schedule && !target) return `${names.schedule} needs a target (--backup-target, --backup-secret)`;
+  const fault = schedule && scheduleFault(schedule);
+  if (fault) return `${names.schedule} ${fault}, not ${JSON.stringify(schedule)}`;
+  if (timezone && !isTimezone(timezone))
+    return `${names.timezone} must be a name of the time zone database (Europe/Berlin), not ${JSON.stringify(timezone)}`;
+  if (keep && !parseRetention(keep))
+    return `${names.keep} must be ${retentionForm}, not ${JSON.stringify(keep)}`;
+  return undefined;
+}
+
+export const targetForm =
+  's3:https://HOST[:PORT]/BUCKET[/PREFIX] without credentials, or the absolute path of a directory';
+
+export function isBackupTarget(target: string): boolean {
+  const s3 = /^s3:(https?:\/\/)?([\w.-]+|\[[\da-f:.]+\])(:\d{1,5})?(\/[\w.=+-]+)+\/?$/i;
+  const path = /^(\/[^/\p{Cc}]+)+\/?$/u;
+  return (s3.test(target) || path.test(target)) && !/\/\.\.?(\/|$)/.test(target);
+}
+
+export function isS3Target(target: string): boolean {
+  return target.startsWith('s3:');
+}
+
+export function withoutEndSlash(target: string): string {
+  return target.replace(/\/$/, '');
+}

@@ -1,0 +1,93 @@
+/** The backup target's settings and the cluster's own backups, with real daemons and restic. */
+import assert from 'node:assert/strict';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { isInstalled } from '../../conda-programs.ts';
+import { type Result, runProgram, TestDaemon, waitFor } from '../clusters/daemon.ts';
+
+const keys = 'RESTIC_PASSWORD=restic-hunter2\nSHOAL_BACKUP_KEY=cluster-hunter2\n';
+
+describe('backups of the cluster in a backup target', function () {
+  this.timeout(120_000);
+  let first: TestDaemon;
+  let second: TestDaemon;
+  let target: string;
+  let envFile: string;
+
+  async function refused(result: Promise<Result>, message: RegExp): Promise<void> {
+    const { status, stderr } = await result;
+    assert.match(stderr, message);
+    assert.equal(status, 1);
+  }
+  const metrics = async () => (await fetch(`http://127.0.0.1:${first.metricsPort}/metrics`)).text();
+
+  before(async function () {
+    if (!isInstalled('restic')) return this.skip();
+    [first, second] = await Promise.all([TestDaemon.start('first'), TestDaemon.start('second')]);
+    await first.out('swarm', 'init');
+    target = join(second.folder, 'target');
+    envFile = join(second.folder, 'backup.env');
+    writeFileSync(envFile, keys);
+  });
+
+  after(() => Promise.all([first?.destroy(), second?.destroy()]));
+
+  it('checks the secret when the target is set, and names the keys to keep', async () => {
+    const set = () => first.shoal('swarm', 'update', '--backup-target', target, '--backup-secret', 'backup');
+    await refused(first.shoal('backup', 'upload'), /no backup target: .*shoal swarm update --backup-target/);
+    await refused(set(), /secret backup for backups does not exist/);
+    await first.shoalWith('restic-hunter2', 'secret', 'create', 'backup', '-');
+    await refused(set(), /must have lines NAME=value/);
+    await first.out('secret', 'update', 'backup', envFile);
+    assert.match(
+      (await set()).stdout,
+      /Keep the target's address and the file[\s\S]*RESTIC_PASSWORD, SHOAL_BACKUP_KEY/,
+    );
+  });
+
+  it('keeps the secret valid while it is in use', async () => {
+    await Promise.all([
+      refused(first.shoal('secret', 'rm', 'backup'), /has the credentials for backups/),
+      refused(first.shoalWith('PATH=/tmp', 'secret', 'update', 'backup', '-'), /not supported/),
+      refused(first.shoal('secret', 'rollback', 'backup'), /not supported/),
+    ]);
+  });
+
+  it('shows a failing schedule in doctor and the metrics until a run succeeds', async () => {
+    await first.out('swarm', 'update', '--backup-schedule', '* * * * * *');
+    await waitFor('the failure', 30_000, async () =>
+      /^shoal_backup_overdue\{of="cluster".*\} 1$/m.test(await metrics()),
+    );
+    assert.match(await metrics(), /^shoal_backup_failed\{of="cluster".*\} 1$/m);
+    assert.match(
+      (await first.shoal('doctor')).stdout,
+      /cluster: its backup failed .*node first: .* is not a directory/,
+    );
+    await first.out('service', 'create', '-d', '--name', 'web', 'nginx');
+    await first.out('swarm', 'update', '--backup-schedule', '*/5 * * * * *');
+    mkdirSync(target);
+    await waitFor('a success', 90_000, async () =>
+      /^shoal_backup_last_success_timestamp_seconds/m.test(await metrics()),
+    );
+    await first.out('swarm', 'update', '--backup-schedule', '');
+    assert.doesNotMatch((await first.shoal('doctor')).stdout, /backup/);
+    assert.doesNotMatch(first.log, /hunter2/);
+  });
+
+  it('fetches the backup without a cluster, and restores it with the same file of keys', async () => {
+    await first.end();
+    const file = join(second.folder, 'cluster.backup');
+    const from = ['--target', target, '--env-file', envFile];
+    const listed = await runProgram('shoal', ['backup', 'snapshots', ...from]);
+    const [, id = ''] = /^([\da-f]{8}) .* first/m.exec(listed.stdout) ?? assert.fail(listed.stderr);
+    assert.equal((await runProgram('shoal', ['backup', 'fetch', file, '--snapshot', id, ...from])).status, 0);
+    assert.ok(readFileSync(file).length > 1000);
+    // Workers know the restic password.
+    await refused(
+      second.shoalWith('restic-hunter2', 'backup', 'verify', file),
+      /this key does not open the backup/,
+    );
+    await second.out('backup', 'restore', file, '--key-file', envFile);
+    assert.equal(await second.out('service', 'ls', '--format', '{{.Name}}'), 'web');
+  });
+});

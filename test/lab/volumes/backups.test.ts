@@ -1,0 +1,256 @@
+/** Backups and restores on a real engine, with a manager and a worker that share the target's directory. */
+import assert from 'node:assert/strict';
+import fs from 'node:fs';
+import { dirname, join } from 'node:path';
+import type { InspectedVolume } from '../../../proto/api/volumes.ts';
+import { isInstalled } from '../../conda-programs.ts';
+import { clientOf, formCluster, runningTasks, tasksOf } from '../cluster.ts';
+import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { create, idle, waitForRunning } from '../requests.ts';
+
+const password = 'restic-hunter2';
+const patienceMs = 90_000;
+
+describe('lab: backups of volumes', () => {
+  let lab: Lab;
+  let manager: LabHost;
+  let worker: LabHost;
+  let folder: string;
+
+  const shoal = async (...words: string[]) => (await manager.shoal(...words)).stdout;
+  const volume = (name: string) => clientOf(manager).get<InspectedVolume>(`/swarm/volumes/${name}`);
+  const pathOf = (name: string, file = '', host = worker) =>
+    join(dirname(host.dataDir), 'docker/volumes', name, '_data', file);
+  const read = (name: string, file: string, host = worker) =>
+    fs.readFileSync(pathOf(name, file, host), 'utf8');
+  const snapshots = async (name: string) =>
+    (await shoal('volume', 'snapshots', '-q', name)).split('\n').filter(Boolean);
+  const paused = async () =>
+    (await worker.engine('ps', '-q', '--filter', 'status=paused')).stdout.split('\n').filter(Boolean);
+  const besideData = (name: string) =>
+    fs.readdirSync(dirname(pathOf(name))).filter((entry) => entry.startsWith('shoal-backup'));
+  const startWorker = () =>
+    worker.startShoald({ environment: [`PATH=${folder}:/usr/sbin:/sbin:${process.env.PATH}`] });
+  const ended = (name: string) =>
+    waitFor(`the operation on ${name} to end`, patienceMs, async () => {
+      const { Operation, Outcome } = await volume(name);
+      return !Operation && Outcome;
+    });
+
+  /** Starts a backup whose pass during the pause waits for the function that is returned. */
+  async function heldBackup(name: string): Promise<() => void> {
+    fs.writeFileSync(join(folder, 'hold'), '');
+    fs.rmSync(join(folder, 'held'), { force: true });
+    await shoal('volume', 'backup', '--detach', name);
+    await waitFor('the pause', patienceMs, () => fs.existsSync(join(folder, 'held')));
+    return () => fs.rmSync(join(folder, 'hold'));
+  }
+
+  before(async function () {
+    if (labMissing() || !isInstalled('restic')) return this.skip();
+    lab = await Lab.up(2, 'shoal-backups');
+    [manager, worker] = [lab.host(1), lab.host(2)];
+    folder = `/var/lib/${lab.name}/test`;
+    fs.mkdirSync(join(folder, 'target'), { recursive: true });
+    const hold = `case "$*" in *--checksum*) while [ -e ${folder}/hold ]; do touch ${folder}/held; sleep 0.05; done;; esac`;
+    fs.writeFileSync(join(folder, 'rsync'), `#!/bin/sh\n${hold}\nexec /usr/bin/rsync "$@"\n`, {
+      mode: 0o755,
+    });
+    await formCluster(lab, 1, { environment: [`PATH=${folder}:/usr/sbin:/sbin:${process.env.PATH}`] });
+    await manager.shoalWithInput(`RESTIC_PASSWORD=${password}`, 'secret', 'create', 'backup', '-');
+    await shoal('swarm', 'update', '--backup-target', join(folder, 'target'), '--backup-secret', 'backup');
+    await shoal('node', 'update', '--availability', 'pause', 'h1');
+    const health = [
+      '--health-cmd',
+      'test ! -e /data/sick',
+      '--health-interval',
+      '1s',
+      '--health-retries',
+      '1',
+    ];
+    const mount = (name: string) => ['--mount', `src=${name},dst=/${name}`];
+    await create(
+      manager,
+      'db',
+      ...mount('data'),
+      ...mount('wal'),
+      ...health,
+      '--restart-delay',
+      '100ms',
+      ...idle,
+    );
+    await create(manager, 'archiver', ...mount('wal'), ...idle);
+    await create(manager, 'uploads', ...mount('files'), '--backup-mode', 'live', ...idle);
+    for (const name of ['db', 'archiver', 'uploads']) await waitForRunning(manager, name, 1);
+    await shoal('node', 'update', '--availability', 'active', 'h1');
+  });
+
+  after(() => lab?.down());
+
+  it('pauses all writers once for volumes that are mounted together, and finds a change that left no trace', async () => {
+    const write = (name: string, text: string) => {
+      fs.writeFileSync(pathOf(name, 'state'), text);
+      fs.utimesSync(pathOf(name, 'state'), 1e9, 1e9);
+    };
+    for (const name of ['data', 'wal']) write(name, 'old');
+    fs.chownSync(pathOf('data'), 999, 998);
+    const release = await heldBackup('data');
+    assert.equal((await paused()).length, 2);
+    // As a write through mmap just before the pause, which may change neither the size nor the time.
+    for (const name of ['data', 'wal']) write(name, 'new');
+    release();
+    assert.equal((await ended('data')).Error, undefined);
+    assert.deepEqual([await paused(), besideData('data'), besideData('wal')], [[], [], []]);
+    assert.match(await shoal('volume', 'snapshots', 'wal'), /pause +h2 +data/);
+    assert.deepEqual(
+      (await tasksOf(manager, 'db')).map(({ Status }) => Status.State),
+      ['running'],
+    );
+  });
+
+  it('replaces data only with --force, and restores the volumes together', async () => {
+    for (const name of ['data', 'wal']) fs.writeFileSync(pathOf(name, 'state'), 'later');
+    await assert.rejects(
+      shoal('volume', 'restore', 'data'),
+      /volumes data, wal were saved together.* --force/,
+    );
+    assert.match(
+      await shoal('volume', 'restore', 'data', '--force'),
+      /^Restored data, wal on node h2 from snapshot/,
+    );
+    assert.deepEqual([read('data', 'state'), read('wal', 'state')], ['new', 'new']);
+    const { uid, gid } = fs.statSync(pathOf('data'));
+    assert.deepEqual([uid, gid], [999, 998]);
+    const old = fs.readdirSync(dirname(dirname(pathOf('data')))).find((name) => name.startsWith('data.old-'));
+    assert.equal(read(old!, 'state'), 'later');
+    for (const name of ['db', 'archiver']) await waitForRunning(manager, name, 1);
+  });
+
+  it('ends the pause at its deadline while shoald hangs, and reports the failure', async () => {
+    for (const name of ['db', 'archiver'])
+      await shoal('service', 'update', '-d', '--backup-max-pause', '2s', name);
+    const release = await heldBackup('wal');
+    for (const pid of worker.shoaldPids()) process.kill(pid, 'SIGSTOP');
+    try {
+      await waitFor('the tasks to be resumed', patienceMs, async () => (await paused()).length === 0);
+    } finally {
+      for (const pid of worker.shoaldPids()) process.kill(pid, 'SIGCONT');
+    }
+    assert.match(
+      (await ended('wal')).Error ?? '',
+      /pause of at most 2s ended: raise the label shoal.backup.max-pause/,
+    );
+    release();
+    await assert.rejects(shoal('doctor'), ({ stdout }: { stdout: string }) =>
+      /volume wal: its backup failed/.test(stdout),
+    );
+    assert.match(
+      (await manager.exec('curl', '-s', 'http://127.0.0.1:9323/metrics')).stdout,
+      /^shoal_backup_failed\{.*"wal"\} 1$/m,
+    );
+    for (const name of ['db', 'archiver'])
+      await shoal('service', 'update', '-d', '--backup-max-pause', '', name);
+  });
+
+  it('ends the pause when shoald is killed, and makes one backup after its restart', async () => {
+    const before = (await runningTasks(manager, 'db')).map(({ ID }) => ID);
+    const release = await heldBackup('wal');
+    await worker.killShoald();
+    await waitFor('the tasks to be resumed', 20_000, async () => (await paused()).length === 0);
+    release();
+    await startWorker();
+    // The node may have counted as down meanwhile.
+    if ((await ended('wal')).Error)
+      await waitFor('a backup', patienceMs, () => shoal('volume', 'backup', 'wal'));
+    assert.equal((await snapshots('wal')).length, 2);
+    assert.deepEqual([besideData('data'), besideData('wal')], [[], []]);
+    assert.deepEqual(
+      (await runningTasks(manager, 'db')).map(({ ID }) => ID),
+      before,
+    );
+  });
+
+  it('replaces a task whose health check fails from the pause on', async () => {
+    const [task] = await runningTasks(manager, 'db');
+    const release = await heldBackup('data');
+    fs.writeFileSync(pathOf('data', 'sick'), '');
+    await shoal('volume', 'cancel', 'data');
+    release();
+    await waitFor('the task to fail', patienceMs, async () =>
+      (await tasksOf(manager, 'db')).some(
+        ({ ID, Status }) => ID === task!.ID && /unhealthy/.test(Status.Err ?? ''),
+      ),
+    );
+    fs.rmSync(pathOf('data', 'sick'));
+  });
+
+  it('makes scheduled backups without a pause, and keeps as many as the label says', async () => {
+    fs.writeFileSync(pathOf('files', 'photo'), 'sunset');
+    await shoal('service', 'update', '-d', '--backup', '* * * * * *', '--backup-keep', '1', 'uploads');
+    const seen = new Set<string>();
+    await waitFor('two backups', patienceMs, async () => {
+      const { LastSuccess } = (await volume('files')).Backup ?? {};
+      assert.equal(LastSuccess?.PausedMs, undefined);
+      return LastSuccess && seen.add(LastSuccess.Snapshot).size >= 2;
+    });
+    await shoal('service', 'update', '-d', '--backup', '', 'uploads');
+    await ended('files');
+    assert.deepEqual(await snapshots('files'), [(await volume('files')).Backup?.LastSuccess?.Snapshot]);
+  });
+
+  it('saves the output of a dump command only when it succeeds, and restores it only beside the data', async () => {
+    const dumpWith = async (command: string) => {
+      await shoal(
+        'service',
+        'update',
+        '-d',
+        '--backup-mode',
+        '',
+        '--backup-keep',
+        '',
+        '--backup-dump',
+        command,
+        'uploads',
+      );
+      return shoal('volume', 'backup', 'files');
+    };
+    await assert.rejects(
+      dumpWith('echo half; echo no access >&2; exit 3'),
+      /dump command exited with status 3: no access/,
+    );
+    await dumpWith('echo note >&2; tr a-z A-Z </files/photo');
+    assert.equal((await snapshots('files')).length, 2);
+    await assert.rejects(
+      shoal('volume', 'restore', 'files', '--force'),
+      /output of a dump command.*--as NAME/,
+    );
+    await shoal('volume', 'restore', 'files', '--as', 'dumped');
+    assert.equal(read('dumped', 'dump'), 'SUNSET');
+  });
+
+  it('has left the password in no file of the worker and no log', async () => {
+    const search = `grep -rl ${password} ${worker.dataDir} ${worker.logPath} ${manager.logPath} ${folder} || true`;
+    assert.equal((await worker.exec('sh', '-c', search)).stdout, '');
+  });
+
+  it('restores on another node while the owner is down', async () => {
+    const [files] = await snapshots('files');
+    await worker.powerOff();
+    await waitFor(
+      'the owner to be down',
+      patienceMs,
+      async () => (await volume('files')).State === 'node-down',
+    );
+    await assert.rejects(
+      shoal('volume', 'restore', 'files', files!, '--force'),
+      /node h2 is down: choose another one with --node/,
+    );
+    await shoal('volume', 'restore', 'files', files!, '--force', '--node', 'h1');
+    assert.equal(read('files', 'photo', manager), 'sunset');
+    await waitFor(
+      'the task on h1',
+      patienceMs,
+      async () => (await runningTasks(manager, 'uploads', 'h2')).length === 1,
+    );
+  });
+});
