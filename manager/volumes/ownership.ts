@@ -15,6 +15,7 @@ import type { Change } from '../model/change.ts';
 import { canStore } from '../model/feature-version.ts';
 import { nothing, type Reconciler } from '../model/reconciler-interface.ts';
 import type { StoreEvent } from '../model/store-event.ts';
+import { isRecent } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
 import {
   claimsOfTask,
@@ -30,15 +31,17 @@ import { liveTasksOf, usersOf } from '../model/volumes/users.ts';
 import { refusalOn } from '../model/volumes/wait-reasons.ts';
 
 const noKeys: readonly string[] = [];
+const failureShownMs = 10_000;
 
 export const volumeOwnership: Reconciler = {
   name: 'volumes',
   keysFor,
   allKeys,
-  reconcile(view, name, _now, newId) {
+  reconcile(view, name, now, newId) {
     if (!canStore(view, 'volume')) return nothing;
     const volume = volumeNamed(view, name);
     if (!volume) return { changes: adopt(view, name, newId) };
+    if (showsFailure(view, volume, now)) return { changes: [], wakeAt: now + failureShownMs };
     const change = volume.Operation ? undefined : correct(view, volume);
     return { changes: change ? [change] : evictions(view, volume) };
   },
@@ -95,6 +98,12 @@ function adopt(view: View, name: string, newId: NewId): Change[] {
   const volume = newVolume(newId<VolumeId>(), name, stackOfVolume(view, name), node);
   const isUsed = uses.some(({ isCertain }) => isCertain);
   return [{ op: 'create', kind: 'volume', object: isUsed ? volume : { ...volume, IsReserved: true } }];
+}
+
+/** A record that was created for an import or a restore stays after a failure, until the client has read the error. */
+function showsFailure(view: View, { Spec, IsReserved, Operation, Outcome }: Volume, now: number): boolean {
+  if (!IsReserved || Operation || Outcome?.Error === undefined) return false;
+  return isRecent(Date.parse(Outcome.EndedAt), failureShownMs, now) && usersOf(view, Spec.Name).length === 0;
 }
 
 /** The next change of a record; undefined when it is right. */
@@ -167,7 +176,8 @@ function evictions(view: View, volume: Volume): Change[] {
     .filter((task) => !task.Private.Eviction && isFirstToRefuse(task))
     .map((task) => {
       const Eviction = { Reason: refusalOn(view, volume, task.NodeID)!, isForVolume: true as const };
-      return { op: 'update', kind: 'task', object: { ...task, Private: { ...task.Private, Eviction } } };
+      // The same entry may evict the task for another of its volumes, and a second update would be refused.
+      return { op: 'merge', kind: 'task', id: task.ID, fields: { Private: { ...task.Private, Eviction } } };
     });
 }
 

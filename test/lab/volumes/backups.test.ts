@@ -228,6 +228,20 @@ describe('lab: backups of volumes', () => {
     assert.equal(read('dumped', 'dump'), 'SUNSET');
   });
 
+  it('tells why a restore to a new name failed, and then forgets that name', async () => {
+    const packs = join(folder, 'target/volumes/data/data');
+    fs.renameSync(packs, `${packs}.away`);
+    await assert.rejects(
+      shoal('volume', 'restore', 'data', '--as', 'copy'),
+      /restore of volume copy failed: on node h2: restic failed/,
+    );
+    await waitFor(
+      'the record to be removed',
+      patienceMs,
+      async () => !(await shoal('volume', 'ls')).includes('copy'),
+    );
+  });
+
   it('has left the password in no file of the worker and no log', async () => {
     const search = `grep -rl ${password} ${worker.dataDir} ${worker.logPath} ${manager.logPath} ${folder} || true`;
     assert.equal((await worker.exec('sh', '-c', search)).stdout, '');
