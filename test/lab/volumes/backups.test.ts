@@ -37,13 +37,13 @@ describe('lab: backups of volumes', () => {
       return !Operation && Outcome;
     });
 
-  /** Starts a backup whose pass during the pause waits for the function that is returned. */
-  async function heldBackup(name: string): Promise<() => void> {
-    fs.writeFileSync(join(folder, 'hold'), '');
+  /** Starts a backup that waits for the function that is returned: rsync during the pause, restic after the upload. */
+  async function heldBackup(name: string, program = 'rsync'): Promise<() => void> {
+    fs.writeFileSync(join(folder, `hold-${program}`), '');
     fs.rmSync(join(folder, 'held'), { force: true });
     await shoal('volume', 'backup', '--detach', name);
-    await waitFor('the pause', patienceMs, () => fs.existsSync(join(folder, 'held')));
-    return () => fs.rmSync(join(folder, 'hold'));
+    await waitFor(`${program} to wait`, patienceMs, () => fs.existsSync(join(folder, 'held')));
+    return () => fs.rmSync(join(folder, `hold-${program}`));
   }
 
   before(async function () {
@@ -52,10 +52,11 @@ describe('lab: backups of volumes', () => {
     [manager, worker] = [lab.host(1), lab.host(2)];
     folder = `/var/lib/${lab.name}/test`;
     fs.mkdirSync(join(folder, 'target'), { recursive: true });
-    const hold = `case "$*" in *--checksum*) while [ -e ${folder}/hold ]; do touch ${folder}/held; sleep 0.05; done;; esac`;
-    fs.writeFileSync(join(folder, 'rsync'), `#!/bin/sh\n${hold}\nexec /usr/bin/rsync "$@"\n`, {
-      mode: 0o755,
-    });
+    for (const [program, flag] of Object.entries({ rsync: '--checksum', restic: '--prune' })) {
+      const hold = `while [ -e ${folder}/hold-${program} ]; do touch ${folder}/held; sleep 0.05; done`;
+      const script = `#!/bin/sh\ncase "$*" in *${flag}*) ${hold};; esac\nexec /usr/bin/${program} "$@"\n`;
+      fs.writeFileSync(join(folder, program), script, { mode: 0o755 });
+    }
     await formCluster(lab, 1, { environment: [`PATH=${folder}:/usr/sbin:/sbin:${process.env.PATH}`] });
     await manager.shoalWithInput(`RESTIC_PASSWORD=${password}`, 'secret', 'create', 'backup', '-');
     await shoal('swarm', 'update', '--backup-target', join(folder, 'target'), '--backup-secret', 'backup');
@@ -130,11 +131,14 @@ describe('lab: backups of volumes', () => {
     for (const name of ['db', 'archiver'])
       await shoal('service', 'update', '-d', '--backup-max-pause', '2s', name);
     const release = await heldBackup('wal');
-    for (const pid of worker.shoaldPids()) process.kill(pid, 'SIGSTOP');
+    const [pid] = worker.shoaldPids();
+    const nsenter = /^PPid:\s+(\d+)/m.exec(fs.readFileSync(`/proc/${pid}/status`, 'utf8'))![1];
+    process.kill(pid!, 'SIGSTOP');
     try {
       await waitFor('the tasks to be resumed', patienceMs, async () => (await paused()).length === 0);
     } finally {
-      for (const pid of worker.shoaldPids()) process.kill(pid, 'SIGCONT');
+      // nsenter stops when its child does.
+      for (const stopped of [pid, nsenter]) process.kill(Number(stopped), 'SIGCONT');
     }
     assert.match(
       (await ended('wal')).Error ?? '',
@@ -184,14 +188,23 @@ describe('lab: backups of volumes', () => {
     fs.rmSync(pathOf('data', 'sick'));
   });
 
+  it('does not repeat a backup whose leader was killed after the upload', async () => {
+    const release = await heldBackup('files', 'restic');
+    await manager.killShoald();
+    await manager.startShoald();
+    release();
+    assert.equal((await ended('files')).Error, undefined);
+    assert.deepEqual(await snapshots('files'), [(await volume('files')).Backup?.LastSuccess?.Snapshot]);
+  });
+
   it('makes scheduled backups without a pause, and keeps as many as the label says', async () => {
     fs.writeFileSync(pathOf('files', 'photo'), 'sunset');
     await shoal('service', 'update', '-d', '--backup', '* * * * * *', '--backup-keep', '1', 'uploads');
-    const seen = new Set<string>();
-    await waitFor('two backups', patienceMs, async () => {
+    const seen = new Set([(await volume('files')).Backup?.LastSuccess?.Snapshot]);
+    await waitFor('two more backups', patienceMs, async () => {
       const { LastSuccess } = (await volume('files')).Backup ?? {};
       assert.equal(LastSuccess?.PausedMs, undefined);
-      return LastSuccess && seen.add(LastSuccess.Snapshot).size >= 2;
+      return LastSuccess && seen.add(LastSuccess.Snapshot).size >= 3;
     });
     await shoal('service', 'update', '-d', '--backup', '', 'uploads');
     await ended('files');
@@ -228,17 +241,21 @@ describe('lab: backups of volumes', () => {
     assert.equal(read('dumped', 'dump'), 'SUNSET');
   });
 
-  it('tells why a restore to a new name failed, and then forgets that name', async () => {
-    const packs = join(folder, 'target/volumes/data/data');
-    fs.renameSync(packs, `${packs}.away`);
-    await assert.rejects(
-      shoal('volume', 'restore', 'data', '--as', 'copy'),
-      /restore of volume copy failed: on node h2: restic failed/,
+  it('tells why a restore to a new name failed', async () => {
+    const repository = join(folder, 'target/volumes/files');
+    await worker.exec(
+      'env',
+      `RESTIC_PASSWORD=${password}`,
+      'restic',
+      '--no-cache',
+      '-r',
+      repository,
+      'backup',
+      '/etc/hostname',
     );
-    await waitFor(
-      'the record to be removed',
-      patienceMs,
-      async () => !(await shoal('volume', 'ls')).includes('copy'),
+    await assert.rejects(
+      shoal('volume', 'restore', 'files', '--as', 'copy'),
+      /restore of volume copy failed: on node h2: .* has no directory _data/,
     );
   });
 
