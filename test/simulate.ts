@@ -76,7 +76,15 @@ async function main(): Promise<number> {
   }
   const steps = values.steps === undefined ? undefined : countAbove0('steps', values.steps);
   if (values.seed !== undefined)
-    return replay(countAbove0('seed', values.seed), { plant, steps, whole, guarded, varied, overload, volumes });
+    return replay(countAbove0('seed', values.seed), {
+      plant,
+      steps,
+      whole,
+      guarded,
+      varied,
+      overload,
+      volumes,
+    });
   const from = firstSeed(values.from);
   const seeds = values.seeds === undefined ? defaultSeeds : countAbove0('seeds', values.seeds);
   const wanted =
@@ -112,7 +120,12 @@ async function replay(seed: number, job: Job): Promise<number> {
 }
 
 function optionsOf(seed: number, { plant, volumes, ...job }: Job): ClusterOptions {
-  return { ...job, seed, volumes: volumes || undefined, plant: plant === undefined ? undefined : plants[plant] };
+  return {
+    ...job,
+    seed,
+    volumes: volumes || undefined,
+    plant: plant === undefined ? undefined : plants[plant],
+  };
 }
 
 /** Runs many seeds on several threads. */

@@ -247,7 +247,9 @@ async function prepareForRest(cluster: SimulatedCluster): Promise<void> {
 function hasUnreachable(cluster: SimulatedCluster): boolean {
   const services = cluster.leader()?.manager.store.list('service') ?? [];
   return services.some(({ Spec: { Labels } }) =>
-    cluster.kinds || cluster.volumes ? Labels[unreachableLabel] !== undefined : Object.keys(Labels).length > 0,
+    cluster.kinds || cluster.volumes
+      ? Labels[unreachableLabel] !== undefined
+      : Object.keys(Labels).length > 0,
   );
 }
 

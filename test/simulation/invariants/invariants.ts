@@ -340,7 +340,9 @@ export class Invariants implements StoreObserver {
 
   #noteVolume(op: StoreEvent['op'], { Spec, NodeID, Generation, IsReserved, Seen }: Volume): void {
     const state = `on ${short(NodeID)}, generation ${Generation}${IsReserved ? ', reserved' : ''}`;
-    this.#trace.note(`volume ${Spec.Name} ${op === 'remove' ? 'removed' : `${state}, seen: ${Seen ?? 'no'}`}`);
+    this.#trace.note(
+      `volume ${Spec.Name} ${op === 'remove' ? 'removed' : `${state}, seen: ${Seen ?? 'no'}`}`,
+    );
   }
 
   #noteTask(op: StoreEvent['op'], task: Task, previous: Task | undefined): void {

@@ -51,7 +51,9 @@ export function applicationsOf(random: SeededRandom): Application[] {
     () => [
       { name: 'pinned', writes: [pinnedVolume], replicas: [0, 1, 2, 3], labels: { [stickyLabel]: 'true' } },
     ],
-    () => [{ name: 'cache', writes: ['cache-data'], replicas: [0, 1, 1], labels: { [stickyLabel]: 'false' } }],
+    () => [
+      { name: 'cache', writes: ['cache-data'], replicas: [0, 1, 1], labels: { [stickyLabel]: 'false' } },
+    ],
     () => [{ name: 'uploads', writes: ['files'], replicas: [0, 1, 1], labels: { [overlapLabel]: 'true' } }],
   ];
   const chosen = new Set([random.integer(3), random.integer(groups.length)]);
@@ -80,7 +82,10 @@ export function specOf(random: SeededRandom, application: Application): ServiceS
         Mounts: [...writes, ...reads].map(mount),
         StopGracePeriod: 8 * second,
       },
-      RestartPolicy: { Condition: replicas ? 'any' : 'on-failure', Delay: (0.5 + random.integer(2)) * second },
+      RestartPolicy: {
+        Condition: replicas ? 'any' : 'on-failure',
+        Delay: (0.5 + random.integer(2)) * second,
+      },
     },
     ...(replicas
       ? {
