@@ -92,6 +92,13 @@ export function volumeCompliance(
     }
   });
 
+  it('prevents the start of a container on the host’s network', async () => {
+    const { engine, until, lasting } = subject();
+    const id = await made({ config: { ...lasting, HostConfig: { NetworkMode: 'host' } } });
+    assert.equal(await engine.volumes.preventStart(id), true);
+    await assert.rejects(until(engine.start(id)), /task.*has.ended/);
+  });
+
   it('prevents every start of a container that does not run, and leaves a running one alone', async () => {
     const { engine, until } = subject();
     const name = newName();
