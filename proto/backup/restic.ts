@@ -13,8 +13,9 @@ import { parseSnapshots, type Snapshot, type SnapshotFacts, tagOf, tagsOf } from
 /** restic records a host name and an absolute path. They are the same on all nodes, so that a move starts no new series. */
 const hostName = 'shoal';
 const workingDirectory = '/proc/self/cwd';
-/** From release 0.17 on, restic repeats failed requests for 15 minutes. */
 const listTimeoutMs = 45_000;
+/** restic 0.18 keeps repeating a failed request, even when the server has refused the keys. */
+const listRetries = 3;
 const partialStatus = 3;
 const missingStatus = 10;
 const outputLength = 4_000;
@@ -54,8 +55,19 @@ export class Restic {
   async snapshots(): Promise<Snapshot[] | undefined> {
     await this.#requireDirectory();
     const silence = `${this.location} did not answer within ${listTimeoutMs / 1000} s: check the address and the firewall`;
-    const result = await withTimeout(this.#options, listTimeoutMs, silence, (signal) =>
-      this.#run(['snapshots', '--json', '--no-lock'], { signal }),
+    const givenUp = new AbortController();
+    const onErrors = (stderr: string): void => {
+      const reasons = [...stderr.matchAll(/returned error, retrying after \S+ (.*)\n/g)].map(
+        (match) => match[1],
+      );
+      if (reasons.length >= listRetries)
+        givenUp.abort(this.#failureOf({ status: 1, stderr: reasons.join('\n') }));
+    };
+    const result = await withTimeout(this.#options, listTimeoutMs, silence, (late) =>
+      this.#run(['snapshots', '--json', '--no-lock'], {
+        signal: AbortSignal.any([late, givenUp.signal]),
+        onErrors,
+      }),
     );
     if (isMissing(result)) return undefined;
     return parseSnapshots(this.#outputOf(result));
@@ -147,16 +159,20 @@ export class Restic {
   /** Throws when restic has failed. */
   #outputOf(result: ProgramResult): string {
     if (result.status === 0) return result.stdout;
+    throw this.#failureOf(result);
+  }
+
+  #failureOf(result: Omit<ProgramResult, 'stdout'>): ShoalError {
     if (/wrong password/.test(result.stderr)) {
       const message = `RESTIC_PASSWORD does not open ${this.location}: use the password with which it was created`;
-      throw new ShoalError('failed-precondition', message);
+      return new ShoalError('failed-precondition', message);
     }
     const code = /no space left/i.test(result.stderr) ? 'disk-full' : 'failed-precondition';
-    throw new ShoalError(code, `restic failed for ${this.location}: ${this.#reasonOf(result)}`);
+    return new ShoalError(code, `restic failed for ${this.location}: ${this.#reasonOf(result)}`);
   }
 
   /** restic's last lines. A server may repeat a key in its error. */
-  #reasonOf({ status, stderr }: ProgramResult): string {
+  #reasonOf({ status, stderr }: Omit<ProgramResult, 'stdout'>): string {
     const lines = stderr.split('\n').map(textOfLine).filter(Boolean);
     let reason = [...new Set(lines)].slice(-4).join('; ') || `it exited with status ${status}`;
     for (const [name, value] of Object.entries(this.#options.access.environment)) {

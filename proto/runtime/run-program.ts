@@ -20,6 +20,8 @@ export interface ProgramOptions {
   readonly directory?: string | undefined;
   /** Gets the standard output, which is then not part of the result. */
   readonly onOutput?: ((text: string) => void) | undefined;
+  /** Gets the end of the standard error whenever it has grown. */
+  readonly onErrors?: (stderr: string) => void;
 }
 
 export interface ProgramResult {
@@ -33,7 +35,7 @@ export interface ProgramResult {
 /** Throws 'failed-precondition' when the program is not installed, and names `debianPackage`. */
 export async function runProgram(
   command: readonly string[],
-  { clock, signal, environment, directory = '/', onOutput }: ProgramOptions,
+  { clock, signal, environment, directory = '/', onOutput, onErrors }: ProgramOptions,
   debianPackage = command[0],
 ): Promise<ProgramResult> {
   signal?.throwIfAborted();
@@ -53,9 +55,10 @@ export async function runProgram(
   let stdout = '';
   let stderr = '';
   child.stdout?.setEncoding('utf8').on('data', onOutput ?? ((text: string) => (stdout += text)));
-  child.stderr
-    ?.setEncoding('utf8')
-    .on('data', (text: string) => (stderr = (stderr + text).slice(-stderrLength)));
+  child.stderr?.setEncoding('utf8').on('data', (text: string) => {
+    stderr = (stderr + text).slice(-stderrLength);
+    onErrors?.(stderr);
+  });
   child.stdio[3]?.on('error', () => {});
   child.once('exit', killGroup);
   const status = await new Promise<number>((resolve, reject) => {

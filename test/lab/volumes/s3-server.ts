@@ -25,8 +25,10 @@ export async function startS3Server(lab: Lab): Promise<S3Server> {
     `-dir=. -ip=${address} -ip.bind=${address} -master.telemetry=false -master.volumeSizeLimitMB=256 -volume.max=32`,
     '-s3 -s3.config=s3.json -s3.localSocket=s3.sock -filer.localSocket=filer.sock',
   ];
-  const start = `cd ${folder}; ${join(condaPrograms, 'weed')} server ${flags.join(' ')} </dev/null >log 2>&1 &`;
-  await lab.script('exec', 'sw', 'sh', '-ec', start);
+  // It leaves sockets in /tmp, so it gets its own. The program is opened first, because the checkout may be in /tmp.
+  const start = `cd ${folder}; exec 5<${join(condaPrograms, 'weed')}; mount -t tmpfs tmpfs /tmp
+    /proc/self/fd/5 server ${flags.join(' ')} </dev/null >log 2>&1 &`;
+  await lab.script('exec', 'sw', 'unshare', '--mount', 'sh', '-ec', start);
   const url = `http://${address}:8333`;
   await waitFor(`the S3 server (see ${folder}/log)`, 90_000, () =>
     lab.host(1).exec('curl', '-s', '--noproxy', '*', url),

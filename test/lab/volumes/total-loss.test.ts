@@ -155,6 +155,20 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
     assert.equal(await checkBalances(second, await databaseContainer(first)), transactionsSaved);
   });
 
+  it('reports wrong keys as an error, and not as a target without backups', async () => {
+    const variable = usesS3 ? 'AWS_SECRET_ACCESS_KEY' : 'RESTIC_PASSWORD';
+    const list = `sed 's/^${variable}=/&wrong/' backup.env >wrong.env; shoal backup snapshots --target ${target} --env-file wrong.env`;
+    for (const programs of new Set([undefined, newerPrograms])) {
+      await assert.rejects(runAsRoot(lab.host(3), list, programs), ({ stderr }: { stderr: string }) => {
+        assert.match(
+          stderr,
+          usesS3 ? /restic failed for s3:.*(signature|denied)/i : /RESTIC_PASSWORD does not open/,
+        );
+        return true;
+      });
+    }
+  });
+
   it('restores the volume with restic alone, with the owner and the mode of its directory', async () => {
     const host = lab.host(3);
     await runAsRoot(host, documented('restic --repo', { [documentedTarget]: target }));
