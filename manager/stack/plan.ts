@@ -23,6 +23,7 @@ import {
   stackLabel,
 } from '../../proto/objects/objects.ts';
 import { sameServiceSpec, sameValue } from '../../proto/objects/spec-normalization.ts';
+import { backupSettingsOf } from '../../proto/options/backup-options.ts';
 import { type ErrorCode, isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Change, newMeta } from '../model/change.ts';
 import { describePortConflict, describeSubnetConflict } from '../model/networks/conflicts.ts';
@@ -286,14 +287,15 @@ class Plan {
   // -------------------------------------------------------------- what is there
 
   /**
-   * The existing object with this name if it belongs to this stack, or is a secret or config that belongs to none.
-   * Otherwise a problem is reported.
+   * The existing object with this name if it belongs to this stack, or is a secret or config that belongs to none and
+   * does not have the credentials for backups. Otherwise a problem is reported.
    */
   #existing<K extends StackObjectKind>(kind: K, name: string) {
     const found = this.#view.find(kind, 'name', name)[0];
     if (!found) return undefined;
     const owner = (found.Spec.Labels as Labels)[stackLabel];
-    const isAdopted = owner === undefined && (kind === 'secret' || kind === 'config');
+    const isForBackups = backupSettingsOf(this.#view.cluster()?.Spec.Labels)?.secret === name;
+    const isAdopted = owner === undefined && ((kind === 'secret' && !isForBackups) || kind === 'config');
     if (owner !== this.#stackName && !isAdopted) {
       const whose = owner === undefined ? 'is not part of a stack' : `belongs to stack ${owner}`;
       const hint =

@@ -46,7 +46,9 @@ describe('backups of the cluster in a backup target', function () {
   });
 
   it('keeps the secret valid while it is in use', async () => {
+    const stack = `services: { a: { image: nginx, secrets: [b] } }\nsecrets: { b: { name: backup, file: ${envFile} } }`;
     await Promise.all([
+      refused(first.shoalWith(stack, 'stack', 'deploy', '-c', '-', 'other'), /secret backup already exists/),
       refused(first.shoal('secret', 'rm', 'backup'), /has the credentials for backups/),
       refused(first.shoalWith('PATH=/tmp', 'secret', 'update', 'backup', '-'), /not supported/),
       refused(first.shoal('secret', 'rollback', 'backup'), /not supported/),
