@@ -43,6 +43,9 @@ export const volumeOwnership: Reconciler = {
     if (!volume) return { changes: adopt(view, name, newId) };
     if (showsFailure(view, volume, now)) return { changes: [], wakeAt: now + failureShownMs };
     const change = volume.Operation ? undefined : correct(view, volume);
+    // A removal names no version. The update refuses the entry when a user has assigned the volume meanwhile.
+    if (change?.op === 'remove')
+      return { changes: [{ op: 'update', kind: 'volume', object: volume }, change] };
     return { changes: change ? [change] : evictions(view, volume) };
   },
 };
@@ -121,10 +124,7 @@ function correct(view: View, volume: Volume): Change | undefined {
     return update({ ...volume, NodeID: holder.ID, Hostname: nodeName(holder), Generation });
   }
   const owner = view.get('node', volume.NodeID);
-  const { Seen, ...unseen } = volume;
-  // The marker has the generation for a moment even when the engine then refuses to start the first task.
-  const marker = copyOn(owner, volume.Spec.Name)?.Marker;
-  if (Seen && marker?.ID === volume.ID && marker.Generation === 0) return update(unseen);
+  const { Seen } = volume;
   const evidence = evidenceOn(owner, volume);
   return evidence && evidence !== Seen && Seen !== 'marker'
     ? update({ ...volume, Seen: evidence })

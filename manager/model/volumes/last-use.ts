@@ -80,8 +80,15 @@ export function tasksOfFollowers(view: View, name: string): Task[] {
   });
 }
 
-/** The last use in each slot that mounts the volume. */
+/**
+ * The last use in each slot that mounts the volume. Slots that were scaled away count only when no other has used it,
+ * because their nodes may never confirm that they have stopped.
+ */
 export function lastUses(view: View, name: string): VolumeUse[] {
-  const slots = groupBy(tasksOfFollowers(view, name), slotKey).values();
-  return [...slots].flatMap((tasks) => lastUseInSlot(view, tasks, name) ?? []);
+  const usesOf = (tasks: readonly Task[]): VolumeUse[] =>
+    [...groupBy(tasks, slotKey).values()].flatMap((slot) => lastUseInSlot(view, slot, name) ?? []);
+  const all = tasksOfFollowers(view, name);
+  const remaining = new Set(all.filter(({ DesiredState }) => DesiredState !== 'remove').map(slotKey));
+  const uses = usesOf(all.filter((task) => remaining.has(slotKey(task))));
+  return uses.some(({ isCertain }) => isCertain) ? uses : usesOf(all);
 }

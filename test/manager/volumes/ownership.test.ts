@@ -5,6 +5,7 @@ import { stackObjectChecks } from '../../../manager/api/validation/stack-object-
 import { reasonOf } from '../../../manager/model/task-reason.ts';
 import { liveTasksOf } from '../../../manager/model/volumes/users.ts';
 import { planImport } from '../../../manager/stack/cluster-import.ts';
+import { volumeOwnership } from '../../../manager/volumes/ownership.ts';
 import type { NewId } from '../../../proto/objects/ids.ts';
 import { type Mount, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
 import { makeNode, makeSpec } from '../orchestrator/world/objects.ts';
@@ -194,6 +195,34 @@ describe('manager/volumes/ownership', () => {
       assert.deepEqual(world.load('n1').force('web').runFor(10_000).nodes('web'), ['n1', 'n2']);
       world.assign('up', 'n2').run();
       assert.deepEqual([...world.nodes('web'), ...world.nodes('worker')], ['n2', 'n2', 'n2']);
+    });
+  });
+
+  describe('records that are out of step with tasks and nodes', () => {
+    it('adopts the remaining slot after scaling down, while another slot is on a node that is down', () => {
+      world.add('web', [mount('up')], replicas(2)).run();
+      world
+        .setNode('n2', { Status: { State: 'down' } })
+        .scale('web', 1)
+        .run();
+      assert.equal(world.volume('up')?.NodeID, 'n1');
+    });
+
+    it('keeps a deleted volume missing when the agent has created a new one for a task', () => {
+      world.add('web', [mount('up')]).run();
+      world.has('n1', world.marked('up')).run().has('n1', world.marked('up', -1)).run();
+      assert.equal(world.volume('up')?.Seen, 'marker');
+    });
+
+    it('does not release a reservation that a user has assigned meanwhile', () => {
+      world
+        .add('web', [mount('up')])
+        .settle()
+        .schedule();
+      world.end(world.active('web')[0]!, 'rejected', 'No such image');
+      const { changes } = volumeOwnership.reconcile(world.store, 'up', world.now, world.newId as NewId);
+      world.assign('up', 'n2');
+      assert.throws(() => world.apply(changes), /out of sequence/);
     });
   });
 
