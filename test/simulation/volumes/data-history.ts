@@ -40,6 +40,8 @@ export class DataHistory {
   readonly #periods: (Period | undefined)[] = [undefined];
   /** What containers wrote that were placed without regard to the volume. */
   readonly #unownedWrites = new Set<number>();
+  /** The machines whose copy a user has deleted while no marker could show that. */
+  readonly #emptied = new Set<string>();
   /** The last entry on which the history depends. */
   lastIndex = 0;
   /** Set when that entry was lost. The cluster can't know where the data is then. */
@@ -64,6 +66,10 @@ export class DataHistory {
     this.#periods[0] = new Period(copy);
   }
 
+  deleteUnowned(machine: string): void {
+    if (!this.isOwned) this.#emptied.add(machine);
+  }
+
   addUnowned(write: number): void {
     this.#unownedWrites.add(write);
   }
@@ -77,7 +83,7 @@ export class DataHistory {
     if (fitting) return fitting;
     if (this.#periods[since]) return this.faultOf(copy)!;
     const hasData = ({ writes }: Copy): boolean => writes.some((one) => this.#unownedWrites.has(one));
-    const other = hasData(copy) ? undefined : all.find(hasData);
+    const other = hasData(copy) || this.#emptied.has(copy.machine) ? undefined : all.find(hasData);
     if (other) return `is empty, while ${other.machine} has data`;
     this.adopt(copy);
     return this.#periods[0]!;

@@ -206,6 +206,7 @@ export class VolumeUsers {
     // A slot's pin only names a node, so nothing checks the copies of this volume.
     const volume = this.#pick([...volumes.stored.keys()].filter((one) => one !== pinnedVolume));
     if (volume === undefined || this.#invariants.isUnreported(machine, volume)) return;
+    this.#invariants.onDeleted(machine, volume);
     const deleted = deleteVolume(machine, volume);
     if (this.#random.integer(2) === 0) this.#onEngine(machine, 'docker volume rm', volume, deleted);
     else {

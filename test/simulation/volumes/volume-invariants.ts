@@ -4,6 +4,7 @@
  */
 import { taskIdLabel } from '../../../agent/engine/container-spec.ts';
 import type { View } from '../../../manager/model/view.ts';
+import { isActive } from '../../../manager/orchestrator/slot/slot.ts';
 import type { Task, Volume } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import type { ClusterView } from '../cluster/cluster-view.ts';
@@ -20,6 +21,8 @@ interface PlacedTask extends TaskFacts {
   readonly periods: ReadonlyMap<MountFacts, number>;
   /** Whether it has been the only replica that its service wanted. */
   wasAlone: boolean;
+  /** Earlier single replicas of its service. They need not have had its slot's number. */
+  readonly predecessors: ReadonlySet<PlacedTask>;
 }
 
 export type Count = (what: string) => void;
@@ -54,6 +57,11 @@ export class VolumeInvariants {
     return (
       history?.isOwned === true && !history.faultOf(copyOn(machine, volume)) && !this.#marked.has(volume)
     );
+  }
+
+  /** Called when a user deletes a volume on an engine. */
+  onDeleted({ name }: Machine, volume: string): void {
+    this.#historyOf(volume).deleteUnowned(name);
   }
 
   onEvent({ store, event }: AppliedEvent): void {
@@ -102,7 +110,15 @@ export class VolumeInvariants {
       if (mount.claims || history.isOwned) periods.set(mount, history.period);
       if (!history.isOwned) history.lastIndex = index;
     }
-    this.#tasks.set(task.ID, { ...facts, periods, wasAlone: facts.isSingle });
+    const wanted = new Set<string>(
+      view
+        .list('task')
+        .filter(isActive)
+        .map(({ ID }) => ID),
+    );
+    const earlier = [...this.#tasks.values()].filter(({ id, wasAlone }) => wasAlone && !wanted.has(id));
+    const predecessors = new Set(facts.isSingle ? earlier : []);
+    this.#tasks.set(task.ID, { ...facts, periods, wasAlone: facts.isSingle, predecessors });
   }
 
   #runningTasks(view: View): Task[] {
@@ -173,8 +189,7 @@ export class VolumeInvariants {
   /** The invariant `one-writer`. A service that is created again under its name has the same slots. */
   #checkWriters(machine: Machine, task: PlacedTask): void {
     for (const other of this.#runningOn(machine)) {
-      // The only replica of a service need not have the same number as the one before it.
-      const isSameSlot = other.slot === task.slot || (task.isSingle && other.wasAlone);
+      const isSameSlot = other.slot === task.slot || task.predecessors.has(other);
       if (other === task || other.service !== task.service || !isSameSlot) continue;
       const shared = task.mounts.find(
         ({ volume, isWritable }) =>
