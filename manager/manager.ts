@@ -8,7 +8,7 @@
 
 import pLimit from 'p-limit';
 import { type BackupFacts, sealBackup } from '../proto/backup/backup-file.ts';
-import { type NodeId, newId } from '../proto/objects/ids.ts';
+import type { NodeId } from '../proto/objects/ids.ts';
 import { sameValue } from '../proto/objects/spec-normalization.ts';
 import type { NodeIdentity } from '../proto/rpc/grpc.ts';
 import { isShoalError, ShoalError } from '../proto/runtime/errors.ts';
@@ -37,7 +37,6 @@ import type {
 } from './raft/raft-node.ts';
 import { raftOptionsOf } from './raft-options.ts';
 import { Store } from './store/store.ts';
-import { backUpCluster } from './volumes/backups/cluster-backups.ts';
 
 /** The options that a manager passes on to the leader's components. */
 type LeaderSettings = Omit<LeaderOptions, 'store' | 'raft' | 'propose' | 'selfNodeId' | 'sealedBackup'>;
@@ -260,17 +259,6 @@ export class Manager {
       sealedUnder: key === undefined ? ('unlock-key' as const) : ('backup-key' as const),
     };
     return sealBackup({ head, facts, state }, sealKey, random);
-  }
-
-  uploadBackup(): ReturnType<ManagedCluster['uploadBackup']> {
-    const options = {
-      ...this.#options,
-      store: this.store,
-      selfNodeId: this.nodeId,
-      propose: (changes: readonly Change[]) => this.propose(changes),
-      sealedBackup: (key: string) => this.sealedBackup(key),
-    };
-    return backUpCluster(options, newId(options.random));
   }
 
   managerAddresses(): ReturnType<ManagedCluster['managerAddresses']> {

@@ -12,14 +12,7 @@ import type { UsageHistoryResponse } from '../../proto/generated/shoal/v1/UsageH
 import type { AuditRecord } from '../../proto/objects/access.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
-import type {
-  BackupState,
-  ClusterNode,
-  Service,
-  SwarmSpec,
-  Task,
-  Volume,
-} from '../../proto/objects/objects.ts';
+import type { ClusterNode, Service, SwarmSpec, Task, Volume } from '../../proto/objects/objects.ts';
 import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
 import type { VolumeRequestKind, VolumeRequestOf, VolumeResponseOf } from '../../proto/volumes/requests.ts';
 import type { TaskExec } from '../exec/task-exec.ts';
@@ -131,8 +124,6 @@ export interface ManagedCluster {
    * key when `key` is undefined. Throws 'invalid-argument' when there is neither.
    */
   backup(key: string | undefined): Promise<AsyncIterable<Uint8Array>>;
-  /** Saves a backup from this manager to the cluster's backup target. */
-  uploadBackup(): Promise<NonNullable<BackupState['LastSuccess']>>;
   /** Exec sessions in running tasks that clients started at this manager. */
   readonly commands: TaskExec;
   readonly dataPlanes: DataPlanes;

@@ -38,7 +38,6 @@ export function clusterForApi(context: PortContext): ManagedCluster {
     managerAddresses: () => manager.managerAddresses(),
     removeManager: (nodeId, force) => removeManager(context, nodeId, force),
     backup: (key) => manager.sealedBackup(key),
-    uploadBackup: () => manager.uploadBackup(),
     commands: context.commands,
     ...leaderQueries(context),
     maintenance: maintenanceOfLeader(context),

@@ -64,6 +64,9 @@ export interface Cluster extends Meta<ClusterId> {
   FeatureVersion?: number;
   /** Of its own backups in the backup target. */
   Backup?: BackupState;
+  /** The time (ms since the epoch) of a user's last request for such a backup, and of the last one that the leader served. */
+  BackupRequested?: number;
+  BackupServed?: number;
   /** Only until feature version 2, which makes each user an object of its own. */
   Users?: readonly User[];
   Private: {

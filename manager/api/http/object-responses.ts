@@ -31,6 +31,8 @@ export function clusterResponse(cluster: Cluster, options: { tokens: boolean }):
     Private: _private,
     Users: _users,
     Backup: _backup,
+    BackupRequested: _requested,
+    BackupServed: _served,
     JoinTokens,
     DefaultAddrPool,
     ...shown

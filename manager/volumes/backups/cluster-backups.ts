@@ -13,7 +13,7 @@ import { nodeName } from '../../../proto/objects/node.ts';
 import type { BackupState } from '../../../proto/objects/objects.ts';
 import { backupSettingsOf } from '../../../proto/options/backup-options.ts';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
-import { asShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { withTimeout } from '../../../proto/runtime/run-program.ts';
 import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
 import type { Propose } from '../../model/change.ts';
@@ -43,7 +43,7 @@ export interface ClusterBackupOptions {
   readonly log: Log;
 }
 
-/** The leader's component for the schedule. */
+/** Only the leader makes these backups, one at a time: two runs that create the repository together would damage it. */
 export class ClusterBackups {
   readonly #options: ClusterBackupOptions;
   readonly #stopped = new AbortController();
@@ -75,17 +75,17 @@ export class ClusterBackups {
     this.#timer?.cancel();
     const now = clock.now();
     const step = scheduleStep(backupSettingsOf(cluster.Spec.Labels)?.schedule, cluster.Backup, { now });
-    if (step.kind === 'wait') {
+    const { BackupRequested: request = 0, BackupServed = 0 } = cluster;
+    const isRequested = request > BackupServed;
+    if (step.kind === 'wait' && !isRequested) {
       if (step.untilMs !== undefined) this.#stepAfter(Math.min(step.untilMs - now, longestWaitMs));
       return;
     }
     this.#isBusy = true;
-    // The name of the run lets the next leader see that it was made.
-    const run = `scheduled-${Date.parse(cluster.Backup?.Schedule?.DueAt ?? '')}`;
     const work =
       step.kind === 'store'
         ? storeState(this.#options, () => step.state)
-        : backUpCluster(this.#options, run, signal);
+        : backUpCluster(this.#options, isRequested ? request : undefined, signal);
     void work
       .then(
         () => 0,
@@ -102,37 +102,37 @@ export class ClusterBackups {
   }
 }
 
-/** Uploads a backup from this manager, and stores the success or the error. Only scheduled runs have `leading`. */
-export async function backUpCluster(
+/** Uploads a backup for a user's `request` or else for the schedule, and stores the success or the error. */
+async function backUpCluster(
   options: ClusterBackupOptions,
-  run: string,
-  leading?: AbortSignal,
-): Promise<Success> {
+  request: number | undefined,
+  leading: AbortSignal,
+): Promise<void> {
   const { store, clock, log, selfNodeId } = options;
   const self = store.get('node', selfNodeId as NodeId);
   const node = self ? nodeName(self) : selfNodeId;
+  const isScheduled = request === undefined;
+  const wantedMs = request ?? Date.parse(store.cluster()?.Backup?.Schedule?.DueAt ?? '');
+  // The name lets the next leader see that the run was made.
+  const run = `${isScheduled ? 'scheduled' : 'requested'}-${wantedMs}`;
   const late = `the upload did not end within ${uploadTimeoutMinutes} minutes`;
   let success: Success;
   try {
     success = await withTimeout({ clock, signal: leading }, uploadTimeoutMinutes * 60_000, late, (signal) =>
-      upload(options, { run, node }, signal),
+      upload(options, { run, node, wantedMs }, signal),
     );
   } catch (cause) {
-    leading?.throwIfAborted();
-    const error = new ShoalError(asShoalError(cause).code, `node ${node}: ${messageOf(cause)}`, { cause });
-    log.warn({ error: error.message }, 'the backup of the cluster failed');
-    await storeState(options, (state) =>
-      afterFailure(state, error.message, leading !== undefined, clock.now()),
-    );
-    throw error;
+    leading.throwIfAborted();
+    const error = `node ${node}: ${messageOf(cause)}`;
+    log.warn({ error }, 'the backup of the cluster failed');
+    return storeState(options, (state) => afterFailure(state, error, isScheduled, clock.now()), request);
   }
-  await storeState(options, (state) => afterSuccess(state, success, clock.now()));
-  return success;
+  await storeState(options, (state) => afterSuccess(state, success, clock.now()), request);
 }
 
 async function upload(
   { store, clock, sealedBackup }: ClusterBackupOptions,
-  { run, node }: { run: string; node: string },
+  { run, node, wantedMs }: { run: string; node: string; wantedMs: number },
   signal: AbortSignal,
 ): Promise<Success> {
   const At = new Date(clock.now()).toISOString();
@@ -146,10 +146,9 @@ async function upload(
   );
   // A cluster that was restored from this snapshot also finds it here.
   if (earlier) {
-    const dueMs = Date.parse(store.cluster()?.Backup?.Schedule?.DueAt ?? earlier.time);
     // The clock of the leader that made it may have been behind.
     return {
-      At: new Date(Math.max(Date.parse(earlier.time), dueMs)).toISOString(),
+      At: new Date(Math.max(Date.parse(earlier.time), wantedMs)).toISOString(),
       Snapshot: shortId(earlier.id),
       Bytes: earlier.bytes,
     };
@@ -171,10 +170,10 @@ async function upload(
 async function storeState(
   { store, propose }: ClusterBackupOptions,
   change: (state: BackupState | undefined) => BackupState,
+  BackupServed?: number,
 ): Promise<void> {
   const cluster = store.cluster();
   if (!cluster) return;
-  await propose([
-    { op: 'merge', kind: 'cluster', id: cluster.ID, fields: { Backup: change(cluster.Backup) } },
-  ]);
+  const fields = { Backup: change(cluster.Backup), ...(BackupServed !== undefined && { BackupServed }) };
+  await propose([{ op: 'merge', kind: 'cluster', id: cluster.ID, fields }]);
 }

@@ -249,7 +249,6 @@ export class TestHost implements ApiHost {
       removeManager: () => Promise.resolve(),
       commands: this.commands,
       backup: (key) => host.#backup(key),
-      uploadBackup: () => Promise.reject(new ShoalError('not-supported', 'this host runs no restic')),
       maintenance: new Maintenance(this.store, this.clock),
       volumeHosts: new VolumeHosts({
         store: this.store,

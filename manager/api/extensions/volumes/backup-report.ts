@@ -1,14 +1,22 @@
 /** /swarm/backups: the state of all backups, and an upload of the cluster's own backup to the backup target. */
 import { Router } from 'express';
 import type { BackupReport } from '../../../../proto/api/backups.ts';
+import type { BackupState } from '../../../../proto/objects/objects.ts';
+import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { within } from '../../../../proto/runtime/runtime.ts';
+import { canStore } from '../../../model/feature-version.ts';
 import {
   backupCredentials,
   backupSettings,
   requireClusterKey,
 } from '../../../model/volumes/backup-credentials.ts';
 import { backupStatuses, scheduleObstacle } from '../../../model/volumes/backup-status.ts';
-import type { ApiHost } from '../../api-host.ts';
-import { managedCluster } from '../../http/request.ts';
+import type { ApiHost, ManagedCluster } from '../../api-host.ts';
+import { clusterObject } from '../../http/lookup.ts';
+import { commit, managedCluster } from '../../http/request.ts';
+
+/** Longer than a scheduled run that is in progress and the requested one may take. */
+const uploadWaitMs = 61 * 60_000;
 
 export function backupReportRoutes(host: ApiHost): Router {
   const routes = Router();
@@ -24,7 +32,35 @@ export function backupReportRoutes(host: ApiHost): Router {
     const cluster = await managedCluster(host, request);
     // Incomplete settings are the caller's mistake, and are not stored as a failed backup.
     requireClusterKey(backupCredentials(cluster.store), backupSettings(cluster.store).secret);
-    response.json(await cluster.uploadBackup());
+    response.json(await upload(host, cluster));
   });
   return routes;
+}
+
+/** Asks the leader through the store, and waits for its result. */
+async function upload({ clock }: ApiHost, cluster: ManagedCluster): Promise<BackupState['LastSuccess']> {
+  const { store } = cluster;
+  if (!canStore(store, 'volume'))
+    throw new ShoalError(
+      'not-supported',
+      'a manager runs an older release: upgrade all managers, or use "shoal backup create"',
+    );
+  const { ID, BackupRequested: before = 0 } = clusterObject(store);
+  const BackupRequested = Math.max(clock.now(), before + 1);
+  let stopWatching = (): void => {};
+  const served = new Promise<BackupState>((resolve) => {
+    stopWatching = store.onCommit(() => {
+      const { Backup = {}, BackupServed = 0 } = store.cluster() ?? {};
+      if (BackupServed >= BackupRequested) resolve(Backup);
+    });
+  });
+  try {
+    await commit(cluster, [{ op: 'merge', kind: 'cluster', id: ID, fields: { BackupRequested } }]);
+    const state = await within(clock, uploadWaitMs, served);
+    if (!state) throw new ShoalError('timeout', 'the leader has not made the backup yet: see "shoal doctor"');
+    if (state.LastError) throw new ShoalError('failed-precondition', state.LastError.Message);
+    return state.LastSuccess;
+  } finally {
+    stopWatching();
+  }
 }
