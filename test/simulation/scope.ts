@@ -21,6 +21,8 @@ export interface Overload {
   readonly acceptMs: number;
 }
 
+export type FrequentAction = 'delete-volume' | 'start-ended-container';
+
 export interface Scope {
   readonly managers: number;
   /** Number of machines that start as workers. */
@@ -41,6 +43,8 @@ export interface Scope {
    * which keep no records of volumes.
    */
   readonly upgradeAfterMs: number | undefined;
+  /** What every second action of the users of volumes is, in runs with a planted bug that needs it. */
+  readonly frequentAction?: FrequentAction | undefined;
   /** Set in runs with late processes, slow starts, clocks that are wrong by years and large services. */
   readonly overload: Overload | undefined;
   /** The version whose state the first manager starts from; undefined for a new cluster. */
@@ -76,6 +80,7 @@ export interface ScopeOptions {
   readonly overload?: boolean | undefined;
   /** True: all runs have volumes. False: none has. */
   readonly volumes?: boolean | undefined;
+  readonly frequentAction?: FrequentAction | undefined;
   /** The only kind of fault, in runs about overload. */
   readonly only?: string | undefined;
 }
@@ -139,13 +144,18 @@ export function scopeOf(options: ScopeOptions): Scope {
 }
 
 /** Faults last long enough here for services to be changed several times. */
-function withVolumes(drawn: Scope, { steps }: ScopeOptions, integer: (bound: number) => number): Scope {
+function withVolumes(
+  drawn: Scope,
+  { steps, frequentAction }: ScopeOptions,
+  integer: (bound: number) => number,
+): Scope {
   const faultsMs = steps === undefined ? 8_000 + 2 * drawn.faultsMs : drawn.faultsMs;
   // A single manager is upgraded as soon as it starts.
   const isUpgraded = (integer(5) === 0 || drawn.oldFormat !== undefined) && drawn.managers > 1;
   return {
     ...drawn,
     hasVolumes: true,
+    frequentAction,
     upgradeAfterMs: isUpgraded ? 1_000 + integer(faultsMs / 2) : undefined,
     clients: 1,
     mostServices: 1,

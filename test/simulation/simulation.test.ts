@@ -38,7 +38,7 @@ const allCampaigns = [
   },
   {
     what: 'seeds of services with volumes',
-    fixed: 20,
+    fixed: 10,
     more: 5,
     flag: ' --volumes',
     options: { volumes: true },

@@ -12,6 +12,7 @@ import type { SimulatedDisk } from '../effects/disk.ts';
 import type { Weather } from '../effects/network.ts';
 import type { SimulatedProcess } from '../effects/process.ts';
 import type { Invariants } from '../invariants/invariants.ts';
+import type { FrequentAction } from '../scope.ts';
 import type { RunningManager } from './manager-directory.ts';
 
 /** The part of a machine that a planted bug can read. */
@@ -36,6 +37,8 @@ export interface Plant {
   readonly overload?: boolean;
   /** Whether the bug shows only with volumes. */
   readonly volumes?: boolean;
+  /** What users have to do for the bug to show. */
+  readonly frequentAction?: FrequentAction;
   /** The only kind of fault in runs with this bug. */
   readonly only?: string;
   disk?(disk: SimulatedDisk, context: MachineContext): Disk;

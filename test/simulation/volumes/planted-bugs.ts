@@ -68,11 +68,13 @@ export const plantsOfVolumes: Readonly<Record<string, Plant>> = {
   'kept-marker': {
     what: 'the marker of a deleted volume stays, and is taken for that of a new one',
     engine: keptMarker,
+    frequentAction: 'delete-volume',
     volumes: true,
   },
   'unseen-writer': {
     what: 'the agent does not see the other containers that use a volume',
     engine: (engine) => withVolumes(engine, { containersUsing: async () => [] }),
+    frequentAction: 'start-ended-container',
     volumes: true,
   },
 };

@@ -94,7 +94,11 @@ export class VolumeUsers {
     const application = this.#pick(this.#applications)!;
     const machine = this.#pick(this.#cluster.machines)!;
     const draw = this.#random.float();
-    if (draw < 0.15 && this.#hasStack) this.#changeStack();
+    const { frequentAction } = this.#cluster.scope;
+    const frequent = frequentAction && this.#random.integer(2) === 0 ? frequentAction : undefined;
+    if (frequent === 'delete-volume') this.#deleteVolume(machine);
+    else if (frequent === 'start-ended-container') this.#startEndedContainer();
+    else if (draw < 0.15 && this.#hasStack) this.#changeStack();
     else if (draw < 0.2) this.#create(application);
     else if (draw < 0.42) this.#update(application, (spec) => this.#changed(spec));
     else if (draw < 0.62) this.#update(application, (spec) => this.#scaled(application, spec));
