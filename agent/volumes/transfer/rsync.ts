@@ -3,11 +3,14 @@
  * read-only and confined to the directory, so that neither the receiver's arguments nor a link that a running task
  * creates can lead out of it. The receiver chooses its own arguments and path.
  */
+
 import { mkdtemp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Clock } from '../../../proto/runtime/runtime.ts';
+import { forward } from '../../../proto/volumes/forward.ts';
 import { type Exit, failureOf, isDiskFull, runProgram, startProgram } from './programs.ts';
 
 /** rsync starts this in place of ssh. It connects rsync's pipes to file descriptor 3, and ends when that is closed. */
@@ -34,7 +37,7 @@ export async function requireRsync(signal: AbortSignal): Promise<void> {
 export async function sendDirectory(
   directory: string,
   connection: Duplex,
-  runDir: string,
+  { runDir, clock }: { readonly runDir: string; readonly clock: Clock },
   signal: AbortSignal,
 ) {
   const folder = await mkdtemp(join(runDir, 'rsync-'));
@@ -43,15 +46,15 @@ export async function sendDirectory(
     await replaceFile(config, daemonConfig(directory), { flush: false });
     const args = ['--server', '--daemon', `--config=${config}`, '--log-file=/dev/null', '.'];
     const { input, output, exited } = startProgram('rsync', args, signal);
-    connection.pipe(input);
-    output.pipe(connection);
+    forward(connection, input, clock);
+    forward(output, connection, clock);
     whenClosed(connection, () => {
       input.destroy();
       output.destroy();
     });
     await exited;
   } finally {
-    connection.unpipe().end().resume();
+    connection.end().resume();
     await rm(folder, { recursive: true, force: true });
   }
 }
@@ -78,6 +81,7 @@ export interface ReceiveOptions {
   readonly isFinal: boolean;
   /** Writes only the changed parts of files. Wrong for files whose hard links the source no longer has. */
   readonly isInPlace: boolean;
+  readonly clock: Clock;
   readonly signal: AbortSignal;
 }
 
@@ -86,7 +90,7 @@ export interface ReceiveOptions {
  * connection ended too early.
  */
 export async function receiveDirectory(directory: string, connection: Duplex, options: ReceiveOptions) {
-  const { isFinal, isInPlace, signal } = options;
+  const { isFinal, isInPlace, clock, signal } = options;
   const args = [
     ...['--archive', '--hard-links', '--acls', '--xattrs', '--sparse', '--numeric-ids', '--delete'],
     // Compares times in nanoseconds.
@@ -98,9 +102,10 @@ export async function receiveDirectory(directory: string, connection: Duplex, op
   const { input, output, extra, exited } = startProgram('rsync', args, signal);
   input.end();
   output.resume();
-  connection.pipe(extra).pipe(connection);
-  whenClosed(connection, () => extra.unpipe().end().resume());
-  const exit = await exited.finally(() => connection.unpipe().end().resume());
+  forward(connection, extra, clock);
+  forward(extra, connection, clock);
+  whenClosed(connection, () => extra.end());
+  const exit = await exited.finally(() => connection.end().resume());
   if (exit.code === 0 || (!isFinal && isOfRunningWriter(exit))) return undefined;
   if (isDiskFull(exit) || !interruptedCodes.has(exit.code) || /@ERROR/.test(exit.errors))
     throw failureOf('rsync', exit);

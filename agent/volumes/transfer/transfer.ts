@@ -145,7 +145,7 @@ class Transfers {
     // After a flush, the next write through mmap changes the file's time, so a later pass finds it.
     else await flushFileSystem(directory, call.signal);
     await this.#connected(channel, call, (connection, signal) =>
-      sendDirectory(directory, connection, this.#context.runDir, signal),
+      sendDirectory(directory, connection, this.#context, signal),
     );
     if (!isFinal) return;
     await this.#requireNoWriter(source.name);
@@ -162,7 +162,12 @@ class Transfers {
     const hadNoLinks = this.#withoutLinks.delete(staging) || dropsHardLinks || (await isEmpty(directory));
     const interruption = await this.#connected(channel, call, (connection, signal) =>
       this.#whileFlushing(directory, signal, () =>
-        receiveDirectory(directory, connection, { isFinal, isInPlace: hadNoLinks, signal }),
+        receiveDirectory(directory, connection, {
+          isFinal,
+          isInPlace: hadNoLinks,
+          clock: this.#context.clock,
+          signal,
+        }),
       ),
     );
     if (interruption !== undefined) return { interruption };

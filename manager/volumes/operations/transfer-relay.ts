@@ -3,11 +3,13 @@
  * API's imports and exports. Out: their bytes, with backpressure. Only the nodes of a running operation are accepted,
  * and their connections are closed when the operation ends.
  */
+
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { VolumeOperation } from '../../../proto/objects/volume.ts';
 import { asShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, within } from '../../../proto/runtime/runtime.ts';
+import { forward } from '../../../proto/volumes/forward.ts';
 import { readLine, transferKeepaliveMs, writeLine } from '../../../proto/volumes/transfer-connection.ts';
 import type { Commit } from '../../model/store-event.ts';
 import type { View } from '../../model/view.ts';
@@ -101,8 +103,8 @@ export class TransferRelay {
     }
     this.#waiting.delete(operationId);
     for (const end of [socket, other.socket]) writeLine(end, {});
-    forward(socket, other.socket);
-    forward(other.socket, socket);
+    forward(socket, other.socket, this.#options.clock);
+    forward(other.socket, socket, this.#options.clock);
   }
 
   #passToClient(operationId: string, socket: Duplex): void {
@@ -119,10 +121,4 @@ function nodesOf(operation: VolumeOperation & { Source?: string; Target?: string
   const { Kind, Source, Target } = operation;
   if (Kind === 'move') return [Source, Target];
   return Kind === 'import' ? [Target] : Kind === 'export' ? [Source] : [];
-}
-
-function forward(from: Duplex, to: Duplex): void {
-  from.pipe(to);
-  // What `from` has sent is still delivered, and what `to` sends is dropped, so that it can close.
-  from.on('close', () => to.unpipe().end().resume());
 }

@@ -1,6 +1,6 @@
 /**
  * Moves, imports and exports with real engines: three managers and two workers, whose volumes are on small disks.
- * SHOAL_ALL_INTERRUPTIONS=1 interrupts a move with every fault at every step, which takes about ten minutes.
+ * SHOAL_ALL_INTERRUPTIONS=1 interrupts a move with every fault at every step, which takes about six minutes.
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';

@@ -33,6 +33,16 @@ describe('access: volumes', () => {
     assert.equal((await assign(viewer, 'shop_data')).status, 403);
   });
 
+  it("moves, imports and exports are refused for a viewer and for another stack's volume", async () => {
+    const viewer = await stacks.user({ Name: 'eve', Role: 'view' });
+    for (const verb of ['move', 'cancel', 'import', 'export']) {
+      assert.equal((await viewer.post(`/swarm/volumes/shop_data/${verb}`, {})).status, 403, verb);
+      assert.equal((await shop.post(`/swarm/volumes/bank_data/${verb}`, {})).status, 403, verb);
+    }
+    await succeeds(shop.post('/swarm/volumes/shop_data/move', { Node: 'h3' }));
+    await succeeds(shop.post('/swarm/volumes/shop_data/cancel'));
+  });
+
   it("another stack's volumes are hidden, and their refusal is that of a name that does not exist", async () => {
     assert.deepEqual(await names(shop), ['shop_data']);
     const refusals = ['bank_data', 'bank_jobs', 'bank_none'].map(async (name) => {

@@ -143,6 +143,16 @@ describe('importing and exporting a volume', () => {
     assert.ok(readFileSync(join(directory, 'payload')).equals(payload));
   });
 
+  it('streams in both directions over ssh, and shows a refusal that comes before the end of the upload', async () => {
+    const file = join(cluster.folder, 'data.tar');
+    writeFileSync(cluster.source.engine.path('data', 'large'), Buffer.alloc(8 * 2 ** 20, 1));
+    await cluster.shoalOverSsh('volume', 'export', '--stop', 'data', file);
+    assert.match((await cluster.shoalOverSsh('volume', 'import', 'data', file)).stderr, /Add --force/);
+    const { status, stderr } = await cluster.shoalOverSsh('volume', 'import', 'copy', file);
+    assert.equal(status, 0, stderr);
+    assert.equal(statSync(cluster.nodes[2]!.engine.path('copy', 'large')).size, 8 * 2 ** 20);
+  });
+
   it('leaves no file when the export is interrupted', async () => {
     const file = join(cluster.folder, 'data.tar');
     cluster.onConnection = (socket) =>

@@ -85,9 +85,10 @@ function atStep(cluster: TransferCluster, step: ReplaceStep, strike: () => Promi
     cluster.world.store.onCommit(() => queueMicrotask(() => strikeAt('stop')));
     cluster.target.engine.beforeChange = () => strikeAt('activate');
     cluster.onConnection = (socket) => {
-      // The first data passes the relay when both ends run.
-      socket.once('pipe', () => socket.once('data', () => strikeAt('verify')));
-      socket.once('pipe', () => socket.on('data', () => socket.bytesRead > 100_000 && strikeAt('copy')));
+      // The relay lets the data flow when both ends are there.
+      socket.once('resume', () =>
+        socket.on('data', () => strikeAt(socket.bytesRead > 100_000 ? 'copy' : 'verify')),
+      );
     };
   });
 }

@@ -2,6 +2,7 @@
  * Three nodes in one process, with the real API, operations, relay over TLS, rsync and tar. Volumes are temporary
  * directories, and the service `db` on node n1 appends lines to the volume `data` while its task runs.
  */
+
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -13,6 +14,7 @@ import { taskIdLabel } from '../../../../agent/engine/container-spec.ts';
 import { LocalVolumes } from '../../../../agent/volumes/local-volumes.ts';
 import { transferHandlers } from '../../../../agent/volumes/transfer/transfer.ts';
 import { ApiClient } from '../../../../cli/client/api-client.ts';
+import { realClock as clock } from '../../../../cli/runtime.ts';
 import type { ManagedCluster } from '../../../../manager/api/api-host.ts';
 import type { Change } from '../../../../manager/model/change.ts';
 import { SpeculativeView } from '../../../../manager/store/speculative-view.ts';
@@ -30,14 +32,14 @@ import { createRpcServer, type RpcServer } from '../../../../proto/rpc/grpc-serv
 import { asShoalError, ShoalError } from '../../../../proto/runtime/errors.ts';
 import { silentLog, untilAborted } from '../../../../proto/runtime/runtime.ts';
 import { DirectoryEngine, runningContainer } from '../../../agent/volumes/transfer/directory-engine.ts';
-import { realClock, waitFor } from '../../../agent/wait.ts';
+import { waitFor } from '../../../agent/wait.ts';
+import { StandInSsh, standInHost } from '../../../cli/client/stand-in-ssh.ts';
 import { runProgram } from '../../../cli/clusters/daemon.ts';
 import { makeRoot } from '../../../proto/certificates.ts';
 import { seededRandom } from '../../../simulation/effects/random.ts';
 import { TestApi, TestHost } from '../../api/host.ts';
 import { mount, VolumeWorld } from '../volume-world.ts';
 
-const clock = realClock();
 const random = seededRandom(1);
 const payload = randomBytes(2 ** 20);
 const names = ['n1', 'n2', 'n3'] as const;
@@ -210,6 +212,11 @@ export class TransferCluster {
 
   shoal(...args: string[]) {
     return runProgram('shoal', ['-H', `unix://${this.#api.socketPath}`, ...args]);
+  }
+
+  shoalOverSsh(...args: string[]) {
+    const { path } = new StandInSsh(this.folder, this.#api.socketPath);
+    return runProgram('shoal', ['-H', standInHost, ...args], { env: { PATH: path } });
   }
 
   /** Ends the leader with all its requests, and starts another one. */
