@@ -63,6 +63,12 @@ export function explainUpdate(view: View, service: Service, now: number): Reason
     return cause(`${far}; the next task follows after the update delay, at ${time(lastMs + delayMs)}`);
   if (outdated.length === 0 && lastMs + monitorMs > now)
     return cause(`${far}; monitoring for failures until ${time(lastMs + monitorMs)}`);
+  // A task that ended before its restart delay was over is replaced only after that delay.
+  const failed = tasks.find(
+    ({ DesiredState, Status }) => DesiredState === 'ready' && isTerminal(Status.State),
+  );
+  if (failed)
+    return cause(`${far}; task ${failed.ID} is ${failed.Status.State}: ${reasonOf(view, failed, now)}`);
   return { kind: 'step', by: 'managers', text: `${far}; waiting for the managers to continue` };
 }
 

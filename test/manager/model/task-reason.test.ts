@@ -170,6 +170,20 @@ describe('manager/model/task-reason', () => {
     assert.deepEqual(told(), { kind: 'none' });
   });
 
+  it('names a rejected task that waits for its restart delay while the old task serves', () => {
+    const UpdateConfig = { Parallelism: 1, FailureAction: 'continue' } as const;
+    const world = new World()
+      .createService('s', makeSpec({ Mode: { Replicated: { Replicas: 1 } }, UpdateConfig }))
+      .run();
+    world.updateService('s', (spec) => ({ ...spec, TaskTemplate: { ...spec.TaskTemplate, ForceUpdate: 1 } }));
+    const reject = () =>
+      world.settle().schedule().settle().report(world.active('s').at(-1)!.ID, 'rejected').settle();
+    reject();
+    reject();
+    const reason = explainUpdate(world.store, world.service('s'), world.now);
+    assert.match(reason.kind === 'cause' ? reason.text : '', /^0 of 1 tasks updated; task \w+ is rejected/);
+  });
+
   it('a running task has the problems of its node with its service, and a service those of all nodes', () => {
     const world = new World(3)
       .createService('s', makeSpec())
