@@ -2,6 +2,7 @@
  * Backs up and restores this node's volumes. In: the leader's requests, with the credentials. Out: one restic snapshot for
  * each volume, which has the volume's data as the directory `_data`; staging volumes that are filled from snapshots.
  */
+
 import { dirname, join } from 'node:path';
 import pLimit from 'p-limit';
 import type { RepositoryAccess } from '../../../proto/backup/backup-secret.ts';
@@ -10,6 +11,7 @@ import { type Snapshot, type SnapshotFacts, shortId } from '../../../proto/backu
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { BackupRequest, BackupRequests, SavedVolume } from '../../../proto/volumes/backup-requests.ts';
 import type { VolumeCall, VolumeContext, VolumeHandlers } from '../handler-types.ts';
+import { takingTurns } from '../turns.ts';
 import { dataEntry, type RecordedData, recordedData } from './data-directories.ts';
 import { stageDump } from './dump.ts';
 import { Journal } from './journal.ts';
@@ -28,13 +30,7 @@ interface Source extends RecordedData {
 export function backupHandlers(context: VolumeContext): VolumeHandlers<keyof BackupRequests> {
   const journal = new Journal(context);
   const backups = new Backups(context, journal);
-  const turns = new Map<string, Promise<unknown>>();
-  /** The request of a new leader waits until the programs of the cancelled one have exited. */
-  const inTurn = <T>(key: string, work: () => Promise<T>): Promise<T> => {
-    const turn = Promise.allSettled([turns.get(key)]).then(work);
-    turns.set(key, turn);
-    return turn.finally(() => turns.get(key) === turn && turns.delete(key));
-  };
+  const inTurn = takingTurns();
   return {
     backup: async (request, call) => ({
       saved: await inTurn(request.run, () => backups.save(request, call)),

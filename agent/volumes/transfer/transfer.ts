@@ -3,6 +3,7 @@
  * rsync and tar on connections to a manager, staging volumes and old copies. A request names volumes, never a path or
  * an argument of a program.
  */
+
 import { statfs } from 'node:fs/promises';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
@@ -18,6 +19,7 @@ import type {
 import { taskIdLabel } from '../../engine/container-spec.ts';
 import type { EngineVolume } from '../../engine/engine-volumes.ts';
 import type { VolumeContext, VolumeHandlers } from '../handler-types.ts';
+import { takingTurns } from '../turns.ts';
 import { activate, directoryOf, hasMarker, isEmpty, retire } from './data-swap.ts';
 import { flushFileSystem } from './programs.ts';
 import { countHardLinks, dropHardLinks, receiveDirectory, requireRsync, sendDirectory } from './rsync.ts';
@@ -40,13 +42,7 @@ interface Call {
 export function transferHandlers(context: VolumeContext): VolumeHandlers<Kind> {
   const { volumes, engine } = context;
   const transfers = new Transfers(context);
-  const turns = new Map<string, Promise<unknown>>();
-  /** A repeated request waits until the programs of the cancelled one have exited. */
-  const inTurn = async <T>(name: string, work: () => Promise<T>): Promise<T> => {
-    const turn = Promise.allSettled([turns.get(name)]).then(work);
-    turns.set(name, turn);
-    return turn.finally(() => turns.get(name) === turn && turns.delete(name));
-  };
+  const inTurn = takingTurns();
   const done = (work: Promise<unknown>) => work.then(() => ({}));
   return {
     'describe-source': (source, { signal }) => transfers.describe(source, signal),

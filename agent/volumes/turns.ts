@@ -1,0 +1,9 @@
+/** Runs work with the same key one after the other, so that a repeated request waits until the cancelled one has exited. */
+export function takingTurns(): <T>(key: string, work: () => Promise<T>) => Promise<T> {
+  const turns = new Map<string, Promise<unknown>>();
+  return (key, work) => {
+    const turn = Promise.allSettled([turns.get(key)]).then(work);
+    turns.set(key, turn);
+    return turn.finally(() => turns.get(key) === turn && turns.delete(key));
+  };
+}
