@@ -2,7 +2,7 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { createReadStream } from 'node:fs';
 import { mkdir, readdir, stat } from 'node:fs/promises';
-import { Readable } from 'node:stream';
+import type { Readable, Transform } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip, createGzip } from 'node:zlib';
@@ -46,9 +46,13 @@ async function* decompressed(input: Readable): Bytes {
     yield head;
     if (!input.readableEnded) yield* input;
   }
-  yield* head.subarray(0, gzipMagic.length).equals(gzipMagic)
-    ? Readable.from(whole()).compose(createGunzip())
-    : whole();
+  yield* head.subarray(0, gzipMagic.length).equals(gzipMagic) ? through(whole(), createGunzip()) : whole();
+}
+
+/** An error of either side reaches the reader. With `compose`, one at the end of the input would crash the process. */
+function through(bytes: Bytes, transform: Transform): Bytes {
+  pipeline(bytes, transform).catch(() => {});
+  return transform;
 }
 
 async function* packed(directory: string, { isGnu, metadata }: TarOptions): Bytes {
@@ -106,10 +110,16 @@ export async function writeArchive(path: string, open: () => Promise<Bytes>): Pr
       throw new ShoalError('invalid-argument', '"-" writes a tar archive to a pipe, not to a terminal');
     return pipeline(await open(), process.stdout, { end: false });
   }
-  if (!/\.(tar|tar\.gz|tgz)$/.test(path)) return unpack(path, open);
+  if (!/\.(tar|tar\.gz|tgz)$/.test(path)) {
+    if (!/\.(zip|7z|gz|xz|bz2|zst)$/.test(path)) return unpack(path, open);
+    throw new ShoalError(
+      'invalid-argument',
+      `${path}: only .tar, .tar.gz and .tgz can be written, or a directory`,
+    );
+  }
   async function* content(): Bytes {
     const bytes = await open();
-    yield* path.endsWith('gz') ? Readable.from(bytes).compose(createGzip()) : bytes;
+    yield* path.endsWith('gz') ? through(bytes, createGzip()) : bytes;
   }
   await replaceFile(path, content());
 }

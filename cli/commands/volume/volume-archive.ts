@@ -66,6 +66,7 @@ export function addExport(volume: Command, context: Context): void {
       await writeArchive(path, async () =>
         counted(await download(context, name, flags), `receiving ${name}`, line),
       ).finally(() => line.clear());
+      if (path !== '-') print(`Volume ${name} is exported to ${path}.`);
     });
 }
 

@@ -56,6 +56,7 @@ export function addVolumeBackup(volume: Command, context: Context): void {
         .get<ListedSnapshot[]>(path, { node })
         .catch(explainOlderDaemon);
       printList(snapshots, columns, ({ ID }) => shortId(ID), flags);
+      if (snapshots.length === 0) printNote(`The backup target has no snapshots of a volume named ${name}.`);
     });
   withWaitFlags(volume.command('restore'), 'restore')
     .description('restore a volume from a backup')

@@ -52,7 +52,7 @@ export async function warnOfWaitingServices(
     const effect =
       user.staysOnDrain && !isAtOnce
         ? `keeps running on node ${Node} (shoal.drain=start-first)`
-        : `does not run while node ${Node} is drained`;
+        : `stops${isAtOnce ? '' : ' in about 10 s'} and does not run while node ${Node} is drained`;
     printNote(`Warning: ${userName(user)} ${effect}, because ${reason}.`);
   }
   printNote(

@@ -10,6 +10,8 @@ import { claimsOfSlot, isSingle, volumeNamed } from '../../model/volumes/claims.
 import { copyOn, ownerName } from '../../model/volumes/copies.ts';
 import { SpeculativeView } from '../../store/speculative-view.ts';
 
+const backupLabel = /^shoal\.backup(\.|$)/;
+const placementLabel = /^shoal\.volume\.(sticky|overlap)$/;
 const optOut = 'add the label shoal.volume.sticky=false';
 
 /** The warnings for the services with the names of `specs`, as they will be after `changes`. */
@@ -25,7 +27,7 @@ export function mountWarningsAfter(
   if (!after.apply({ now: 0, changes }).ok) return [];
   return mounting
     .flatMap(({ Name }) => after.find('service', 'name', Name))
-    .flatMap((service) => mountWarnings(after, service))
+    .flatMap((service) => [...mountWarnings(after, service), ...endedBackups(view, service)])
     .map(({ Service, Message, Remedy }) => `service ${Service}: ${Message}. ${capitalized(Remedy)}`);
 }
 
@@ -35,11 +37,40 @@ function capitalized(text: string): string {
 
 export function mountWarnings(view: View, service: Service): MountWarning[] {
   if (!service.Spec.TaskTemplate.ContainerSpec?.Mounts?.length) return [];
-  const warnings = [...placementWarnings(view, service), ...orderWarnings(service)];
+  const warnings = [
+    ...placementWarnings(view, service),
+    ...orderWarnings(service),
+    ...labelWarnings(service),
+  ];
   return warnings.map(([Message, Remedy]) => ({ Service: service.Spec.Name, Message, Remedy }));
 }
 
 type Warning = readonly [message: string, remedy: string];
+
+/** A deploy replaces all labels, also those that were set with flags. `before` is the store without the change. */
+function endedBackups(before: View, { ID, Spec }: Service): MountWarning[] {
+  const former = before.get('service', ID)?.Spec.Labels ?? {};
+  const lost = Object.keys(former).filter((label) => backupLabel.test(label) && !(label in Spec.Labels));
+  if (lost.length === 0) return [];
+  const effect = lost.includes('shoal.backup') ? 'its scheduled backups end' : 'its backups change';
+  const Remedy = 'to keep a label, put it under deploy.labels in the compose file';
+  return [{ Service: Spec.Name, Message: `${effect}, because it loses ${lost.join(', ')}`, Remedy }];
+}
+
+/** A compose file has three places for labels, and only those of the service are options. */
+function labelWarnings({ Spec }: Service): Warning[] {
+  const { Labels, Mounts = [] } = Spec.TaskTemplate.ContainerSpec;
+  const misplaced = [Labels, ...Mounts.map(({ VolumeOptions }) => VolumeOptions?.Labels)]
+    .flatMap((labels) => Object.keys(labels ?? {}))
+    .filter((label) => (backupLabel.test(label) || placementLabel.test(label)) && !(label in Spec.Labels));
+  if (misplaced.length === 0) return [];
+  return [
+    [
+      `${[...new Set(misplaced)].join(', ')} has no effect as a label of a container or a volume`,
+      'make it a label of the service: deploy.labels in a compose file, or --label',
+    ],
+  ];
+}
 
 function orderWarnings({ ID, Spec }: Service): Warning[] {
   const isStartFirst = [Spec.UpdateConfig, Spec.RollbackConfig].some((one) => one?.Order === 'start-first');

@@ -54,7 +54,7 @@ export async function replaceData<Operation extends ReplaceOperation>(
       run,
       source.verify !== undefined || run.operation.Source === run.operation.Target,
     );
-    await enter('verify', 'copying the rest and verifying');
+    await enter('verify', source.verify ? 'copying the rest and verifying' : 'replacing the data');
   }
   if (run.operation.Step === 'verify') {
     await stage(run, source.verify);

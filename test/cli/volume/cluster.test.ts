@@ -60,7 +60,7 @@ volumes: {data: {}}`;
     const { status, stderr } = await run('node drain --wait w1');
     assert.match(
       stderr,
-      /shop_db does not run while node w1 is drained.*\n.*reader keeps running on node w1/,
+      /shop_db stops in about 10 s and does not run while node w1 is drained.*\n.*reader keeps running on node w1/,
     );
     assert.match(stderr, /not empty: reader can run only there.*--now/);
     assert.equal(status, 1);

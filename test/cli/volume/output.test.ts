@@ -111,7 +111,7 @@ describe('output about volumes', function () {
     assert.deepEqual([status, stdout], [0, 'h1\n']);
     assert.match(
       stderr,
-      /^Warning: db does not run while node h1 is drained, because its volume data is there\.\n.*--move-volumes\n$/,
+      /^Warning: db stops in about 10 s and does not run while node h1 is drained, because its volume data is there\.\n.*--move-volumes\n$/,
     );
   });
 

@@ -19,7 +19,7 @@ import { newVolume, nextGeneration } from '../../../model/volumes/records.ts';
 import { followersOf, namesPlacedWith, usersOf } from '../../../model/volumes/users.ts';
 import { SpeculativeView } from '../../../store/speculative-view.ts';
 import { requireNoOperation } from './volume-lookup.ts';
-import { copiesOf, reportsVolumes } from './volume-responses.ts';
+import { copiesOf, oldCopyAdvice, reportsVolumes } from './volume-responses.ts';
 
 /** The engine's rule for the names of local volumes. */
 const validName = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$/;
@@ -93,10 +93,14 @@ function checkCopy(view: View, { name, node, isEmpty }: Assignment): void {
   const owner = view.get('node', volume?.NodeID);
   const canMove =
     volume && owner?.Status.State === 'ready' && owner.ID !== node.ID && !damageOf(view, volume);
-  const others = nodesWithData(view, name).map(nodeName).sort();
+  const others = nodesWithData(view, name)
+    .filter(({ Status }) => Status.State !== 'down')
+    .map(nodeName)
+    .sort();
   const ways = [
     ...(canMove ? [`copy the data there with \`shoal volume move ${name} ${host}\``] : []),
     ...(!canMove && others.length > 0 ? [`choose a node that has one (${others.join(', ')})`] : []),
+    ...(canMove ? [] : oldCopyAdvice(view, name)),
     'add --empty to start without data there',
   ];
   refuse(`node ${host} has no copy of volume ${name}: ${ways.join(', or ')}`);

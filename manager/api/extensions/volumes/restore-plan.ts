@@ -44,7 +44,7 @@ export function defaultTarget(view: View, from: string, to: string, self: NodeId
   return owner && !refusal
     ? owner
     : refuse(
-        `volume ${to} can't be restored on its node, because ${refusal}: choose another one with --node`,
+        `volume ${to} can't be restored on its node, because ${refusal}: choose another one with --node, and add --force`,
       );
 }
 

@@ -23,7 +23,7 @@ export function lookupVolume(view: View, input: string): Volume {
   const nodes = nodesWithData(view, input).map(nodeName).sort();
   const hint =
     nodes.length === 0
-      ? ''
+      ? ' (`shoal volume ls` lists them; those of a stack are named STACK_NAME)'
       : ` in the cluster's records, but on the engine of ${nodes.join(', ')}. Record it with \`shoal volume assign ${input} ${nodes.length === 1 ? nodes[0] : 'NODE'}\`, or use \`docker volume\` there`;
   throw new ShoalError('not-found', `volume ${input} not found${hint}`);
 }

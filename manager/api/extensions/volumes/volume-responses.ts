@@ -97,6 +97,7 @@ function remedies(view: View, { Spec: { Name }, NodeID }: Volume, state: VolumeS
     ...(others.length > 0
       ? [`to use another copy (see shoal volume inspect ${Name}): shoal volume assign ${Name} ${other}`]
       : []),
+    ...oldCopyAdvice(view, Name),
     `to restore a backup: shoal volume restore ${Name} --node NODE --force`,
     `to start without the data: shoal volume assign ${Name} NODE --empty`,
   ];
@@ -173,6 +174,12 @@ export function oldCopiesOf(view: View, name: string): ListedOldCopy[] {
       }),
     )
     .sort((a, b) => b.KeptUntil.localeCompare(a.KeptUntil));
+}
+
+/** Names the newest old copy that can be read now, if there is one. */
+export function oldCopyAdvice(view: View, name: string): string[] {
+  const copy = oldCopiesOf(view, name).find(({ IsNodeDown }) => !IsNodeDown);
+  return copy ? [`go back to the old copy ${copy.Name} on ${copy.Node} (docs/volumes.md, "Old copies")`] : [];
 }
 
 function placeOf(node: ClusterNode): Pick<ListedCopy, 'NodeID' | 'Node' | 'IsNodeDown'> {

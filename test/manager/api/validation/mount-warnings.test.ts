@@ -66,6 +66,12 @@ describe('API: warnings about mounts', () => {
       startFirst,
       /stop-first instead of start-first.*volume data.*shoal\.volume\.overlap=true/,
     ],
+    [
+      'a schedule in the labels of the volume',
+      [volumeMount('data', { VolumeOptions: { Labels: { 'shoal.backup': '@daily' } } })],
+      {},
+      /shoal\.backup has no effect as a label of a container or a volume.*deploy\.labels/,
+    ],
     ['start-first with overlap', [data], { ...startFirst, ...label('overlap', true) }],
   ];
   for (const [what, mounts, more, warning] of cases) {
@@ -93,6 +99,17 @@ describe('API: warnings about mounts', () => {
       const { json } = await succeeds(cluster.api.post(`/services/web/${verb}?version=${Index}`, spec));
       assert.match(json.Warnings.join(), /^service web: all of its replicas run on node h1/, verb);
     }
+  });
+
+  it('warns when an update ends the scheduled backups', async () => {
+    await cluster.create('web', ['recorded'], { Labels: { 'shoal.backup': '@daily' } });
+    const { Index } = cluster.host.store.list('service')[0]!.Version;
+    const spec = mountingSpec('web', [volumeMount('recorded')], {});
+    const { json } = await succeeds(cluster.api.post(`/services/web/update?version=${Index}`, spec));
+    assert.match(
+      json.Warnings.join(),
+      /scheduled backups end, because it loses shoal\.backup.*deploy\.labels/,
+    );
   });
 
   it('judges the services of a stack together, in the plan and in the deploy', async () => {

@@ -7,6 +7,7 @@ import {
   readFileSync,
   statSync,
   symlinkSync,
+  truncateSync,
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
@@ -123,6 +124,18 @@ describe('importing and exporting a volume', () => {
   it('refuses owners that the containers of an engine with userns-remap don’t have', async () => {
     cluster.source.engine.remappedRoot = { uid: 231072, gid: 231072 };
     await assert.rejects(upload(tar('.')), /userns-remap.*Add 231072 to the owners/);
+  });
+
+  it('reports a truncated gzip file, and refuses to export to other kinds of archives', async () => {
+    const file = join(cluster.folder, 'cut.tgz');
+    await cluster.shoal('volume', 'export', '--live', 'data', file);
+    truncateSync(file, statSync(file).size >> 1);
+    const { status, stderr } = await cluster.shoal('volume', 'import', '--force', '--quiet', 'data', file);
+    assert.deepEqual([status, stderr.trim().split('\n').length], [1, 1], stderr);
+    assert.match(stderr, /can't read .*cut\.tgz: unexpected end of file/);
+    await cluster.isCompleteOn(cluster.source);
+    const zip = await cluster.shoal('volume', 'export', '--live', 'data', join(cluster.folder, 'data.zip'));
+    assert.match(zip.stderr, /data\.zip: only \.tar, \.tar\.gz and \.tgz can be written/);
   });
 
   it('exports a volume with a writer only with --stop or --live', async () => {
