@@ -64,7 +64,10 @@ export class LocalVolumes {
       return await existed(this.#engine.volumes.remove(name));
     } catch (cause) {
       if (!isShoalError(cause, 'already-exists')) throw cause;
-      throw new ShoalError('in-use', `a container uses volume ${name}: ${cause.message}`, { cause });
+      // The removal of a task's container may still be in progress, so the caller tries again.
+      throw new ShoalError('unavailable', `a container still uses volume ${name}: ${cause.message}`, {
+        cause,
+      });
     }
   }
 

@@ -113,11 +113,12 @@ export class Restic {
     this.#outputOf(await this.#runLocking(['forget', '--quiet', ...ids]));
   }
 
-  /** Removes the snapshots of this cluster and stack that no rule keeps, and then the data that only they had. */
-  async applyRetention(retention: Retention, { cluster, stack }: SnapshotFacts): Promise<void> {
+  /** Removes the snapshots of this cluster, stack and series that no rule keeps, and then the data that only they had. */
+  async applyRetention(retention: Retention, { cluster, stack, series }: SnapshotFacts): Promise<void> {
     const rules = Object.entries(retention).map(([rule, count]) => `--keep-${rule}=${count}`);
     if (rules.length === 0) return;
-    const own = ['--tag', `${tagOf('cluster', cluster)},${tagOf('stack', stack)}`, '--group-by', 'host'];
+    const tags = [tagOf('cluster', cluster), tagOf('stack', stack), tagOf('series', series)];
+    const own = ['--tag', tags.join(','), '--group-by', 'host'];
     this.#outputOf(await this.#runLocking(['forget', '--quiet', '--prune', ...own, ...rules]));
   }
 

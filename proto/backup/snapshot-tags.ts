@@ -5,6 +5,11 @@ export interface SnapshotFacts {
   readonly cluster: string;
   /** Empty outside of stacks. */
   readonly stack: string;
+  /**
+   * The same while a volume's data continues. Retention leaves other series alone, so that the backups of a volume
+   * that started empty again never replace those with its former data.
+   */
+  readonly series: string;
   /** The same for the snapshots of volumes that were backed up together, and for a backup that a new leader repeats. */
   readonly run: string;
   /** `pause`, `live`, `dump` or `cluster`; empty for a snapshot that Shoal did not make. */
@@ -47,6 +52,7 @@ export function parseSnapshots(json: string): Snapshot[] {
         time: new Date(time).toISOString(),
         cluster: text('cluster'),
         stack: text('stack'),
+        series: text('series'),
         run: text('run'),
         mode: text('mode'),
         node: text('node'),

@@ -12,6 +12,8 @@ export interface Volume extends Meta<VolumeId> {
   Hostname: string;
   /** From 1. It rises whenever the owner or the data is replaced, so that other copies are known to be outdated. */
   Generation: number;
+  /** The generation of the last `shoal volume assign`. The data since then may lack what earlier backups have. */
+  AssignedGeneration?: number;
   /** No task has started on the volume yet. The record is removed again if none does. */
   IsReserved?: true;
   /** What the owner has reported of this generation. From then on, a task starts only while that is still there. */

@@ -20,7 +20,7 @@ export interface BackupRequest {
   readonly run: string;
   readonly node: string;
   /** Saved as of one moment. */
-  readonly volumes: readonly (SourceVolume & { readonly stack: string })[];
+  readonly volumes: readonly (SourceVolume & { readonly stack: string; readonly series: string })[];
   /** The volumes whose writers are paused: `volumes`, and those that are placed with them. */
   readonly paused: readonly string[];
   readonly method: BackupMethod;

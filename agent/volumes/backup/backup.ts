@@ -23,6 +23,7 @@ type Call = VolumeCall<'backup'>;
 interface Source extends RecordedData {
   readonly restic: Restic;
   readonly stack: string;
+  readonly series: string;
   /** The snapshots that an earlier attempt of the same run has made. */
   readonly earlier: readonly Snapshot[];
 }
@@ -100,7 +101,7 @@ class Backups {
       const data = await recordedData(this.#context.volumes, volume);
       const restic = resticFor(this.#context, request.access, volume.name, signal);
       const earlier = (await restic.open()).filter(({ run }) => run === request.run);
-      sources.push({ ...data, restic, stack: volume.stack, earlier });
+      sources.push({ ...data, restic, stack: volume.stack, series: volume.series, earlier });
     }
     return sources;
   }
@@ -145,8 +146,8 @@ class Backups {
   }
 }
 
-function factsOf(request: BackupRequest, { name, stack }: Source, bytes: number): SnapshotFacts {
+function factsOf(request: BackupRequest, { name, stack, series }: Source, bytes: number): SnapshotFacts {
   const { cluster, run, node, method, volumes } = request;
   const together = volumes.map((volume) => volume.name).filter((other) => other !== name);
-  return { cluster, stack, run, mode: method.mode, node, bytes, together };
+  return { cluster, stack, series, run, mode: method.mode, node, bytes, together };
 }

@@ -68,7 +68,7 @@ function pretty(volume: InspectedVolume, nowMs: number): string {
   const users = Users.map((user) => `${userName(user)}${user.IsWritable ? '' : ' (read-only)'}`);
   const outcome =
     Outcome &&
-    `${Outcome.Kind} ${Outcome.Error ? 'failed' : 'ended'} ${ago(Outcome.EndedAt, nowMs)}${Outcome.Error ? `: ${Outcome.Error}` : ''}`;
+    `${Outcome.Kind} ${Outcome.Error ? 'did not complete' : 'ended'} ${ago(Outcome.EndedAt, nowMs)}${Outcome.Error ? `: ${Outcome.Error}` : ''}`;
   const fields = {
     Name,
     Stack,

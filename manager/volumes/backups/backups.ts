@@ -96,7 +96,11 @@ function backupRequest(run: OperationRun<BackupOperation>): BackupRequest {
     cluster: view.cluster()?.ID ?? '',
     run: run.id,
     node: run.nodeName(first.NodeID),
-    volumes: volumes.map((volume) => ({ ...sourceOf(volume), stack: volume.Spec.Labels[stackLabel] ?? '' })),
+    volumes: volumes.map((volume) => ({
+      ...sourceOf(volume),
+      stack: volume.Spec.Labels[stackLabel] ?? '',
+      series: `${volume.ID}-${volume.AssignedGeneration ?? 0}`,
+    })),
     paused: [...new Set(volumes.flatMap(({ Spec }) => namesPlacedWith(view, Spec.Name)))].filter(
       (name) => !isSlotPin(name),
     ),

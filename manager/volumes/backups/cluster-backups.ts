@@ -154,7 +154,16 @@ async function upload(
     };
   }
   const file = await buffer(await sealedBackup(key));
-  const facts = { cluster, stack: '', run, mode: 'cluster', node, bytes: file.length, together: [] };
+  const facts = {
+    cluster,
+    stack: '',
+    series: '',
+    run,
+    mode: 'cluster',
+    node,
+    bytes: file.length,
+    together: [],
+  };
   // restic would save a truncated input as a complete snapshot, so it gets a file.
   const directory = await mkdtemp(join(tmpdir(), 'shoal-cluster-backup-'));
   try {

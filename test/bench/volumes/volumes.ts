@@ -3,7 +3,7 @@
  * Shoal: stop the service, copy with plain rsync (no TLS, no flush, no verification), and start it.
  */
 import { spawnSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import type { InspectedVolume } from '../../../proto/api/volumes.ts';
@@ -73,6 +73,9 @@ async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metr
       ownMetric('nodes-marked-down', 'nodes', [await cluster.markedDown(since)], 0),
     ];
   } finally {
+    // Removing this many files can take longer than the lab's script may.
+    await lab.script('down', '--keep');
+    rmSync(join('/var/lib', lab.name), { recursive: true, force: true });
     await lab.down();
   }
 }

@@ -15,6 +15,7 @@ const password = 'correct-horse';
 const facts: SnapshotFacts = {
   cluster: 'c1',
   stack: 'a,b=c&d',
+  series: 's1',
   run: 'r1',
   mode: 'pause',
   node: 'h1',
@@ -110,8 +111,9 @@ for (const [release, folder] of [
       await resticWith().applyRetention({ last: 5 }, facts);
     });
 
-    it('treats the snapshots of all nodes as one series, and leaves those of other clusters alone', async () => {
+    it('treats the snapshots of all nodes as one series, and leaves those of other clusters and series alone', async () => {
       await resticWith().backup(nodeDirectory('h3'), '_data', { ...facts, cluster: 'c2', run: 'r3' }, false);
+      await resticWith().backup(nodeDirectory('h5'), '_data', { ...facts, series: 's2', run: 'r5' }, false);
       await resticWith().applyRetention({ last: 1 }, facts);
       const json = execFileSync('restic', ['--no-cache', 'snapshots', '--json'], { env: plainEnvironment() });
       const left = JSON.parse(json.toString()) as { hostname: string; paths: string[]; tags: string[] }[];
@@ -124,6 +126,7 @@ for (const [release, folder] of [
         [
           ['shoal', '/proc/self/cwd/_data', 'run=r2'],
           ['shoal', '/proc/self/cwd/_data', 'run=r3'],
+          ['shoal', '/proc/self/cwd/_data', 'run=r5'],
         ],
       );
     });
@@ -139,7 +142,7 @@ for (const [release, folder] of [
         );
         assert.deepEqual(
           (await resticWith().open()).map(({ run }) => run),
-          ['r2', 'r3'],
+          ['r2', 'r3', 'r5'],
         );
       } finally {
         execFileSync('rm', ['-rf', directory]);

@@ -48,7 +48,8 @@ export function assignmentChanges(view: View, assignment: Assignment): Change[] 
     ];
   if (volume.NodeID === node.ID && !damageOf(view, volume)) return [];
   const idle = withOutcome(volume, now, 'its node was removed, and the volume was assigned to another node');
-  return [{ op: 'update', kind: 'volume', object: nextGeneration(idle, node) }];
+  const next = nextGeneration(idle, node);
+  return [{ op: 'update', kind: 'volume', object: { ...next, AssignedGeneration: next.Generation } }];
 }
 
 /** The leader would remove the record at once. */

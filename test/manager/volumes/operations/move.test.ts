@@ -153,6 +153,17 @@ describe('moving a volume', () => {
     });
   }
 
+  it('needs force to replace the copy from before an assignment', async () => {
+    const { world } = cluster;
+    const object = { ...world.volume('data')!, Generation: 2, AssignedGeneration: 2 };
+    world.has('n2', world.marked('data')).apply([{ op: 'update', kind: 'volume', object }]);
+    world.has('n1', world.marked('data'));
+    await assert.rejects(
+      cluster.move(),
+      /n2 has the copy of volume data from before "shoal volume assign".*--force/,
+    );
+  });
+
   const failures: [string, () => unknown, RegExp][] = [
     [
       'the engines differ in userns-remap',

@@ -11,7 +11,7 @@ import type { Answer, TestApi } from '../../host.ts';
 import { TestVolumes } from './test-volumes.ts';
 
 function snapshot(id: string, stack: string, more: Partial<Snapshot> = {}): Snapshot {
-  const facts = { cluster: 'c', run: id, mode: 'pause', node: 'h1', bytes: 1, together: [] };
+  const facts = { series: '', cluster: 'c', run: id, mode: 'pause', node: 'h1', bytes: 1, together: [] };
   return { id, time: '2025-12-31T00:00:00.000Z', stack, ...facts, ...more };
 }
 
