@@ -65,6 +65,7 @@ volumes: {data: {}}`;
     assert.match(stderr, /not empty: reader can run only there.*--now/);
     assert.equal(status, 1);
     assert.match(await out('service why shop_db'), /volume shop_data is on node w1, which is drained/);
+    assert.match((await run('doctor')).stdout, /volume shop_data.*on node w1, which is drained/s);
     await out('service rm reader');
     await out('node drain --wait w1');
   });

@@ -255,6 +255,8 @@ describe('lab: volumes stay with their tasks', () => {
     await deploy('files', sharing);
     assert.equal((await running('files_web')).NodeID, (await running('files_worker')).NodeID);
     await client.shoal('stack', 'rm', 'files');
+    // The node is still removing the tasks' containers.
+    await client.shoal('volume', 'rm', 'files_uploads');
   });
 
   it('starts a stack that is deployed again only after the removed one has stopped', async () => {

@@ -82,7 +82,14 @@ function stateOf(view: View, volume: Volume): Pick<ListedVolume, 'State' | 'Prob
     const message = `node ${owner} has a volume of this name, but it was created again or is an older copy`;
     return failing(damage, message, `to use that copy: shoal volume assign ${name} ${owner}`);
   }
-  return { State: volume.IsReserved ? 'reserved' : 'ready' };
+  const State = volume.IsReserved ? 'reserved' : 'ready';
+  if (node.Spec.Availability !== 'drain' || !listedUsers(view, name).some(({ IsBound }) => IsBound))
+    return { State };
+  const Remedies = [`shoal node update --availability active ${owner}`, `or: shoal volume move ${name} NODE`];
+  return {
+    State,
+    Problem: { Message: `it is on node ${owner}, which is drained, so its tasks can't start`, Remedies },
+  };
 }
 
 /** The commands that do without the recorded copy of a volume. */
