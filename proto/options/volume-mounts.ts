@@ -13,7 +13,7 @@ export interface VolumeMount {
    * before the task is placed.
    */
   readonly scope: 'service' | 'slot' | 'node' | 'task';
-  /** Whether the spec leaves its data to the node's disk: the driver `local` without options. */
+  /** Whether the spec leaves its data to the node's disk. */
   readonly isLocal: boolean;
   readonly isWritable: boolean;
   nameIn(slot: number): string;
@@ -52,10 +52,15 @@ function volumeMount(mount: Mount, { Name, Labels }: ServiceSpec, ID: string): V
   const variants = { task: nameIn(1, 'NODE', ''), node: nameIn(1, ''), slot: nameIn(2) };
   return {
     scope: (['task', 'node', 'slot'] as const).find((one) => variants[one] !== nameIn(1)) ?? 'service',
-    isLocal: (!driver || driver === 'local') && Object.keys(Options).length === 0,
+    isLocal: isLocalVolume(driver, Options),
     isWritable: mount.ReadOnly !== true,
     nameIn: (slot) => nameIn(slot),
   };
+}
+
+/** Whether a volume keeps its data in the engine's directory. Apart from a quota, the options of `local` mount something. */
+export function isLocalVolume(driver: string | undefined, options: Labels): boolean {
+  return (!driver || driver === 'local') && Object.keys(options).every((option) => option === 'size');
 }
 
 /** Paths of the host that hold no data of an application. */

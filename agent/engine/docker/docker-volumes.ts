@@ -1,6 +1,8 @@
 /** The named volumes of a Docker Engine: its API, and their directories where this process sees them. */
+
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
+import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import type { VolumeSize } from '../../../proto/volumes/requests.ts';
 import type { EngineVolume, EngineVolumes, VolumeContainer } from '../engine-volumes.ts';
@@ -115,7 +117,7 @@ export class DockerVolumes implements EngineVolumes {
   }
 
   async #withMarker({ Name, Driver, Mountpoint = '', Labels, Options }: ListedVolume): Promise<EngineVolume> {
-    const isExternal = Driver !== 'local' || Object.keys(Options ?? {}).length > 0;
+    const isExternal = !isLocalVolume(Driver, Options ?? {});
     const volume = { name: Name, labels: Labels ?? {}, isExternal };
     if (isExternal || !this.#isOnThisHost || !(await isDataDirectory(Mountpoint))) return volume;
     const marker = await readMarker(Mountpoint);

@@ -69,6 +69,7 @@ function pretty(volume: InspectedVolume, nowMs: number): string {
   const outcome =
     Outcome &&
     `${Outcome.Kind} ${Outcome.Error ? 'did not complete' : 'ended'} ${ago(Outcome.EndedAt, nowMs)}${Outcome.Error ? `: ${Outcome.Error}` : ''}`;
+  const Schedule = volume.Backup?.Schedule;
   const fields = {
     Name,
     Stack,
@@ -78,6 +79,7 @@ function pretty(volume: InspectedVolume, nowMs: number): string {
     Users: users.join(', ') || 'none',
     'Placed with': PlacedWith.join(', '),
     'Last backup': backupText(volume, nowMs),
+    'Next backup': Schedule && `${Schedule.DueAt} (${Schedule.Text}, ${Schedule.Timezone})`,
     'Backup error': volume.Backup?.LastError?.Message,
     'Last operation': outcome,
   };

@@ -307,6 +307,17 @@ describe('manager/volumes/ownership', () => {
     assert.equal(world.volume('shop_db')?.Spec.Labels[stackLabel], 'shop');
   });
 
+  it('records a local volume with a quota', () => {
+    const VolumeOptions = { DriverConfig: { Name: 'local', Options: { size: '10G' } } };
+    assert.equal(
+      world
+        .add('db', [mount('data', { VolumeOptions })])
+        .run()
+        .volume('data')?.NodeID,
+      'n1',
+    );
+  });
+
   it('keeps the owner when the service scales up', () => {
     assert.deepEqual(database().scale('db', 3).run().nodes('db'), ['n1', 'n1', 'n1']);
   });
