@@ -8,7 +8,7 @@ import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import { parseRotation, rotateLabel } from '../../proto/options/rotation.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
-import { containerOf, stopGraceMs } from '../engine/container-spec.ts';
+import { containerOf, stopGraceMs, taskIdLabel } from '../engine/container-spec.ts';
 import type { ContainerAction, ContainerState } from '../engine/engine.ts';
 import { isMissingNetwork } from '../engine/network-refusals.ts';
 import { type AgentStatus, desiredOf, type WireTask } from '../message-conversion.ts';
@@ -74,6 +74,8 @@ export class TaskController {
   /** Its secrets or configs have other versions than the files that were written. */
   #isRotated = false;
   #hasContainerEnded = false;
+  /** The engine may have completed a request of the previous daemon after this one listed the containers. */
+  readonly #mayHaveUnknownContainer: boolean;
 
   constructor(
     task: WireTask,
@@ -87,6 +89,7 @@ export class TaskController {
     this.#status = new TaskStatus(status, options.clock, (changed) => listener.onStatus(changed));
     this.#desired = desiredOf(task);
     this.#view = 'absent';
+    this.#mayHaveUnknownContainer = status.state === 'preparing';
     this.#options = options;
     this.#listener = listener;
     this.#progress = new ProgressReporter(options.clock, (message) => this.#reportProgress(message));
@@ -384,6 +387,9 @@ export class TaskController {
   }
 
   async #forget(): Promise<void> {
+    const { engine } = this.#options;
+    const unknown = this.#mayHaveUnknownContainer ? await engine.list({ [taskIdLabel]: this.id }) : [];
+    for (const { id } of unknown) await engine.remove(id);
     await this.#options.files.remove(this.id);
     this.#options.networks.release(this.id);
     this.#health.stop();

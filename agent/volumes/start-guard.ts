@@ -14,7 +14,14 @@ import type { Engine } from '../engine/engine.ts';
 import type { VolumeContainer } from '../engine/engine-volumes.ts';
 import type { WireTask } from '../message-conversion.ts';
 import type { LocalVolumes } from './local-volumes.ts';
-import { isPredecessor, isRetired, recordedVolumes, refusalOf, waitMessage } from './start-rules.ts';
+import {
+  isPredecessor,
+  isRetired,
+  recordedVolumes,
+  refusalOf,
+  waitMessage,
+  withEarlierUse,
+} from './start-rules.ts';
 
 const firstPollMs = 50;
 const longestPollMs = 1_000;
@@ -53,6 +60,8 @@ export class StartGuard {
   readonly #starting = new Set<string>();
   /** For each search for writers in progress, the containers that were being started since it began. */
   readonly #searches = new Set<Set<string>>();
+  /** The markers of volumes on which this process has started a task, by name. The managers learn of that later. */
+  readonly #used = new Map<string, VolumeMarker>();
 
   constructor(options: StartGuardOptions) {
     this.#options = options;
@@ -117,7 +126,9 @@ export class StartGuard {
 
   async #check(task: WireTask) {
     const { volumes, node } = this.#options;
-    const records = recordedVolumes(task);
+    const records = recordedVolumes(task).map((record) =>
+      withEarlierUse(record, this.#used.get(record.name)),
+    );
     const found = await Promise.all(records.map(({ name }) => volumes.inspect(name)));
     const refusal = records.map((record, at) => refusalOf(record, found[at], node().hostname)).find(Boolean);
     return { records, found, refusal };
@@ -204,6 +215,11 @@ export class StartGuard {
       start,
     );
     await markThenStart();
+    for (const { name } of records) {
+      // The container runs, so a failure here must not fail its task.
+      const marker = await this.#options.volumes.readMarker(name).catch(() => undefined);
+      if (marker) this.#used.set(name, marker);
+    }
     return undefined;
   }
 

@@ -1,4 +1,5 @@
 /** Decides whether a task may start on the volumes that its node has, and for which containers it waits. Pure. */
+import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { type TaskVolume, taskVolumesLabel } from '../../proto/volumes/task-volumes.ts';
 import { nodeIdLabel, serviceIdLabel, taskIdLabel, taskNameLabel } from '../engine/container-spec.ts';
 import type { EngineVolume, VolumeContainer } from '../engine/engine-volumes.ts';
@@ -9,6 +10,12 @@ type Labels = VolumeContainer['labels'];
 /** Empty for a task of older managers. */
 export function recordedVolumes(task: WireTask): readonly TaskVolume[] {
   return JSON.parse(task.annotations?.labels?.[taskVolumesLabel] ?? '[]');
+}
+
+/** `used`: the marker with which an earlier task has started on this node. It must still be there. */
+export function withEarlierUse(record: TaskVolume, used: VolumeMarker | undefined): TaskVolume {
+  const isSame = used?.ID === record.id && used.Generation === record.generation;
+  return isSame ? { ...record, expected: 'marker' } : record;
 }
 
 /** Why a task must not start on what the node has under the name; undefined when it may. */

@@ -31,6 +31,17 @@ describe('agent: restarts', () => {
     assert.deepEqual(new Set(node.managers.reports.map(({ status }) => status.state)), new Set(['RUNNING']));
   });
 
+  it('removes a container that the engine creates late for the previous daemon', async () => {
+    const node = await startNode();
+    const task = wireTask('t1', 'web:1', { status: { state: 'PREPARING' }, desired_state: 'SHUTDOWN' });
+    node.managers.assign(task);
+    await node.untilState('t1', 'SHUTDOWN');
+    const labels = containerLabels(task, { id: nodeId, hostname: 'host-1', architecture: '', os: '' });
+    await node.clock.runFor(node.engine.create({ name: 'late', labels, image: 'web:1', config: {} }), 1_000);
+    node.managers.unassign('t1');
+    await node.until(() => node.engine.states().length === 0);
+  });
+
   it('reports containers that ended in the meantime', async () => {
     const node = await startNode();
     node.managers.assign(wireTask('t1'));

@@ -97,6 +97,15 @@ describe('agent: the check of a task’s volumes', () => {
     assert.equal(node.engine.states()[0]?.labels[taskVolumesLabel], undefined);
   });
 
+  it('rejects a task whose volume was replaced after a start of which the managers don’t know yet', async () => {
+    const node = await startNode();
+    await run(node, task('t1', { record: {} }));
+    await run(node, task('t1', { record: {}, desired_state: 'SHUTDOWN' }), 'SHUTDOWN');
+    await node.engine.volumes.writeMarker('data', undefined);
+    await run(node, task('t2', { record: {} }), 'REJECTED');
+    await run(node, task('t3', { record: { generation: 3 } }));
+  });
+
   it('checks again before the start, with what the managers sent last', async () => {
     const node = await nodeWith(marker(2));
     await run(node, task('t1', { record: {}, desired_state: 'READY' }), 'READY');

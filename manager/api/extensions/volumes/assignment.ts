@@ -46,7 +46,9 @@ export function assignmentChanges(view: View, assignment: Assignment): Change[] 
     return [
       { op: 'create', kind: 'volume', object: newVolume(newId, name, stackOfVolume(view, name), node) },
     ];
-  if (volume.NodeID === node.ID && !damageOf(view, volume)) return [];
+  // Before the managers have seen a volume, only its node knows that it was lost.
+  const mayBeLost = damageOf(view, volume) || (!volume.Seen && !isSlotPin(name) && reportsVolumes(node));
+  if (volume.NodeID === node.ID && !mayBeLost) return [];
   const idle = withOutcome(volume, now, 'its node was removed, and the volume was assigned to another node');
   const next = nextGeneration(idle, node);
   return [{ op: 'update', kind: 'volume', object: { ...next, AssignedGeneration: next.Generation } }];

@@ -293,6 +293,13 @@ describe('API: volumes', () => {
       assert.equal(owner(), 'h1 1');
     });
 
+    it('accepts the owner again when only the node knows that the volume was lost', async () => {
+      cluster.report('h1', 'data', 'none');
+      cluster.changeVolume('data', { Seen: undefined as never });
+      await succeeds(assign('data', 'h1', true));
+      assert.equal(owner(), 'h1 2');
+    });
+
     it('accepts the owner again after its volume was recreated or lost', async () => {
       cluster.report('h1', 'data');
       await succeeds(assign('data', 'h1'));
