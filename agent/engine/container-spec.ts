@@ -139,6 +139,7 @@ export function namedVolumes(task: WireTask, node: NodeForTasks) {
       name: expand(source, templateValues(task, node)),
       isWritable: readonly !== true,
       labels: volume_options?.labels ?? {},
+      options: volume_options?.driver_config?.options ?? {},
     }));
 }
 

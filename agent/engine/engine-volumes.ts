@@ -1,11 +1,12 @@
 /** The named volumes of an engine, with the cluster's markers. Part of the engine's contract (engine.ts). */
+import type { Labels } from '../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import type { VolumeSize } from '../../proto/volumes/requests.ts';
 
 export interface EngineVolume {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
-  /** It has another driver than `local`, or options. Such a volume has neither `directory` nor `marker`. */
+  /** It has another driver than `local`, or mounts something. Such a volume has neither `directory` nor `marker`. */
   readonly isExternal: boolean;
   /**
    * The directory with its data; absent where this process can't see it, and on a simulated engine. Tasks control
@@ -31,8 +32,8 @@ export interface EngineVolumes {
   /** Without anonymous volumes. */
   list(): Promise<EngineVolume[]>;
   inspect(name: string): Promise<EngineVolume | undefined>;
-  /** Creates a local volume. One that exists stays as it is, with its labels. */
-  create(name: string, labels: Readonly<Record<string, string>>): Promise<EngineVolume>;
+  /** Creates a local volume, with the driver's `options`. One that exists stays as it is, with its labels. */
+  create(name: string, labels: Labels, options?: Labels): Promise<EngineVolume>;
   /** 'not-found' when it is missing, 'already-exists' while any container mounts it. */
   remove(name: string): Promise<void>;
   /** Running or not. */

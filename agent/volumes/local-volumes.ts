@@ -2,7 +2,9 @@
  * The named volumes of this node. In: the engine. Out: the volumes with their markers, and a call to the listener after
  * each change of a marker. All parts of the agent change volumes through this class.
  */
+
 import pLimit from 'p-limit';
+import type { Labels } from '../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import type { VolumeSize } from '../../proto/volumes/requests.ts';
@@ -44,8 +46,8 @@ export class LocalVolumes {
   }
 
   /** A volume that exists stays as it is, with its labels. */
-  create(name: string, labels: Readonly<Record<string, string>>): Promise<EngineVolume> {
-    return this.#engine.volumes.create(name, labels);
+  create(name: string, labels: Labels, options?: Labels): Promise<EngineVolume> {
+    return this.#engine.volumes.create(name, labels, options);
   }
 
   /**

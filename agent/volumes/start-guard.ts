@@ -137,10 +137,10 @@ export class StartGuard {
   async #create(task: WireTask, { name, id }: TaskVolume): Promise<void> {
     const { volumes, node } = this.#options;
     if (await volumes.inspect(name)) return;
-    const labels = namedVolumes(task, node()).find((mount) => mount.name === name)?.labels ?? {};
+    const { labels = {}, options } = namedVolumes(task, node()).find((mount) => mount.name === name) ?? {};
     const unused = { ID: id, Generation: 0 };
     await volumes.showingMarker(name, unused, async () => {
-      await volumes.create(name, labels);
+      await volumes.create(name, labels, options);
       await volumes.writeMarker(name, unused, (stored) => !stored);
     });
   }

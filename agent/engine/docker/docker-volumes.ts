@@ -1,6 +1,7 @@
 /** The named volumes of a Docker Engine: its API, and their directories where this process sees them. */
 
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
+import type { Labels } from '../../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
@@ -74,8 +75,10 @@ export class DockerVolumes implements EngineVolumes {
     }
   }
 
-  async create(Name: string, Labels: Readonly<Record<string, string>>): Promise<EngineVolume> {
-    return this.#withMarker(await this.#api.post<ListedVolume>('/volumes/create', { Name, Labels }));
+  async create(Name: string, Labels: Labels, DriverOpts?: Labels): Promise<EngineVolume> {
+    return this.#withMarker(
+      await this.#api.post<ListedVolume>('/volumes/create', { Name, Labels, DriverOpts }),
+    );
   }
 
   async remove(name: string): Promise<void> {

@@ -11,6 +11,8 @@
  *     label `shoal.simulated.health-after-ms`               when it gets that health
  *     label `shoal.simulated.stop-ms`                       how long it takes to stop; after the grace it is killed
  */
+import type { Labels } from '../../../proto/objects/objects.ts';
+import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
 import type { ContainerRequest, ContainerState } from '../engine.ts';
 import { type HealthConfig, healthCheckOf } from '../health-check.ts';
 
@@ -83,7 +85,7 @@ interface RequestedMount {
   Type: string;
   Source?: string;
   ReadOnly?: boolean;
-  VolumeOptions?: { Labels?: Record<string, string>; DriverConfig?: { Name?: string; Options?: object } };
+  VolumeOptions?: { Labels?: Labels; DriverConfig?: { Name?: string; Options?: Labels } };
 }
 
 /** The named volumes that a container mounts. */
@@ -91,8 +93,8 @@ export function namedVolumesOf(request: ContainerRequest) {
   const host = request.config.HostConfig as { Mounts?: RequestedMount[] } | undefined;
   return (host?.Mounts ?? []).flatMap(({ Type, Source, ReadOnly, VolumeOptions }) => {
     if (Type !== 'volume' || !Source) return [];
-    const { Name = 'local', Options = {} } = VolumeOptions?.DriverConfig ?? {};
-    const isExternal = Name !== 'local' || Object.keys(Options).length > 0;
+    const { Name, Options = {} } = VolumeOptions?.DriverConfig ?? {};
+    const isExternal = !isLocalVolume(Name, Options);
     return [{ name: Source, labels: VolumeOptions?.Labels ?? {}, isExternal, isWritable: !ReadOnly }];
   });
 }

@@ -1,4 +1,5 @@
 /** The named volumes of the simulated engine, with their markers and files in memory. */
+import type { Labels } from '../../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
@@ -8,6 +9,7 @@ import type { EngineVolume, EngineVolumes, VolumeContainer } from '../engine-vol
 import { namedVolumesOf } from './simulated-requests.ts';
 
 export interface SimulatedVolume extends EngineVolume {
+  readonly options?: Labels;
   /** Contents by name. Simulated containers write nothing by themselves. */
   readonly files: Readonly<Record<string, string>>;
   readonly changedAtMs: number;
@@ -50,9 +52,9 @@ export class SimulatedVolumes implements EngineVolumes {
     return volume && this.#shown(volume);
   }
 
-  async create(name: string, labels: Readonly<Record<string, string>>): Promise<EngineVolume> {
+  async create(name: string, labels: Labels, options?: Labels): Promise<EngineVolume> {
     this.#host.requireRunning();
-    return this.#shown(this.#ensure({ name, labels, isExternal: false }));
+    return this.#shown(this.#ensure({ name, labels, isExternal: false, ...(options && { options }) }));
   }
 
   async remove(name: string): Promise<void> {
@@ -110,7 +112,7 @@ export class SimulatedVolumes implements EngineVolumes {
       this.#ensure({ name, labels, isExternal });
   }
 
-  #ensure(wanted: EngineVolume): SimulatedVolume {
+  #ensure(wanted: EngineVolume & Pick<SimulatedVolume, 'options'>): SimulatedVolume {
     const existing = this.stored.get(wanted.name);
     if (existing) return existing;
     const volume = { ...wanted, files: {}, changedAtMs: this.#host.clock.now() };

@@ -24,7 +24,7 @@ function task(
     source: 'data',
     target: '/data',
     readonly,
-    volume_options: { labels: { a: 'b' } },
+    volume_options: { labels: { a: 'b' }, driver_config: { options: { size: '1g' } } },
   } as const;
   const labels = { 'shoal.simulated.stop-ms': '20000' };
   const records = JSON.stringify([{ name: 'data', id, generation: 2, ...record }]);
@@ -90,10 +90,11 @@ describe('agent: the check of a task’s volumes', () => {
     });
   }
 
-  it('gives a new volume the mount’s labels, and keeps the records from the container', async () => {
+  it('gives a new volume the mount’s labels and quota, and keeps the records from the container', async () => {
     const node = await startNode();
     await run(node, task('t1', { record: {} }));
     assert.deepEqual(node.engine.volumes.stored.get('data')?.labels, { a: 'b' });
+    assert.deepEqual(node.engine.volumes.stored.get('data')?.options, { size: '1g' });
     assert.equal(node.engine.states()[0]?.labels[taskVolumesLabel], undefined);
   });
 

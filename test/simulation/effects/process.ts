@@ -168,7 +168,7 @@ export function engineOf(process: SimulatedProcess, engine: Engine): Engine {
     volumes: {
       list: () => call(() => engine.volumes.list()),
       inspect: (name) => call(() => engine.volumes.inspect(name)),
-      create: (name, labels) => call(() => engine.volumes.create(name, labels)),
+      create: (name, labels, options) => call(() => engine.volumes.create(name, labels, options)),
       remove: (name) => call(() => engine.volumes.remove(name)),
       containersUsing: (name) => call(() => engine.volumes.containersUsing(name)),
       writeMarker: (name, marker) => call(() => engine.volumes.writeMarker(name, marker)),
