@@ -176,8 +176,8 @@ function evictions(view: View, volume: Volume): Change[] {
     .filter((task) => !task.Private.Eviction && isFirstToRefuse(task))
     .map((task) => {
       const Eviction = { Reason: refusalOn(view, volume, task.NodeID)!, isForVolume: true as const };
-      // The same entry may evict the task for another of its volumes, and a second update would be refused.
-      return { op: 'merge', kind: 'task', id: task.ID, fields: { Private: { ...task.Private, Eviction } } };
+      // Not `merge`: the store writes times into the same field, which a merge could revert.
+      return { op: 'update', kind: 'task', object: { ...task, Private: { ...task.Private, Eviction } } };
     });
 }
 
