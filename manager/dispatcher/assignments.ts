@@ -11,11 +11,11 @@ import type { AssignmentsMessage__Output as WireAssignments } from '../../proto/
 import type { ConfigId, NodeId, SecretId, TaskId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
-import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { isSlotPin } from '../../proto/options/volume-mounts.ts';
 import type { TaskVolume } from '../../proto/volumes/task-volumes.ts';
 import type { View } from '../model/view.ts';
 import { volumesOfTask } from '../model/volumes/claims.ts';
+import { reportsVolumes } from '../model/volumes/copies.ts';
 import { refusalOn } from '../model/volumes/wait-reasons.ts';
 import { forStockEngine } from './messages/container-spec.ts';
 import { isStockEngine } from './messages/node-messages.ts';
@@ -115,7 +115,7 @@ export class AssignmentSet {
     if (before !== undefined) this.#release(before, id, changes, dependencies);
     if (before !== undefined && !matters(before.task, task)) return;
     const node = view.get('node', this.#nodeId);
-    const checksVolumes = node !== undefined && hasCapability(node.Description.Engine.Labels, 'volumes');
+    const checksVolumes = node !== undefined && reportsVolumes(node);
     const message = wireTask({
       task,
       revision,

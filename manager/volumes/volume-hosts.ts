@@ -2,13 +2,13 @@
  * The leader's link to the volumes of nodes. In: agents' streams, and requests of other components. Out: inventories in
  * the store, requests to agents, and markers on adopted volumes. It has no timer while nothing is asked.
  */
+
 import type { VolumeOrder } from '../../proto/generated/shoal/v1/VolumeOrder.ts';
 import type { VolumeReply } from '../../proto/generated/shoal/v1/VolumeReply.ts';
 import type { VolumeReport } from '../../proto/generated/shoal/v1/VolumeReport.ts';
 import type { NodeId, VolumeId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import type { Volume } from '../../proto/objects/objects.ts';
-import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { untilAborted, within } from '../../proto/runtime/runtime.ts';
@@ -21,7 +21,7 @@ import type {
 } from '../../proto/volumes/requests.ts';
 import type { Commit } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
-import { copyOn, mayHoldData } from '../model/volumes/copies.ts';
+import { copyOn, mayHoldData, reportsVolumes } from '../model/volumes/copies.ts';
 import { InventoryWriter, type InventoryWriterOptions } from './inventory-writer.ts';
 
 /** A node is ready a moment before its stream is open. */
@@ -144,7 +144,7 @@ export class VolumeHosts {
   async #awaitStream(nodeId: NodeId): Promise<Watcher> {
     const node = this.#options.store.get('node', nodeId);
     if (!node) throw new ShoalError('unavailable', `node ${nodeId} is not part of the cluster`);
-    if (!hasCapability(node.Description.Engine.Labels, 'volumes')) {
+    if (!reportsVolumes(node)) {
       throw new ShoalError(
         'not-supported',
         `node ${nodeName(node)} runs a stock engine or an older shoald, which can't manage volumes for the cluster: install the current shoald there`,

@@ -7,7 +7,7 @@ import { exclusiveVolume, volumeMountsOf, writableBinds } from '../../../proto/o
 import type { Change } from '../../model/change.ts';
 import type { View } from '../../model/view.ts';
 import { claimsOfSlot, isSingle, volumeNamed } from '../../model/volumes/claims.ts';
-import { copyOn, ownerName } from '../../model/volumes/copies.ts';
+import { isExternal, ownerName } from '../../model/volumes/copies.ts';
 import { SpeculativeView } from '../../store/speculative-view.ts';
 
 const backupLabel = /^shoal\.backup(\.|$)/;
@@ -115,11 +115,6 @@ function hasChoiceOfNodes(view: View, { TaskTemplate }: ServiceSpec): boolean {
     .some(
       (node) => node.Spec.Availability !== 'drain' && matchesConstraints(constraints, node) && ++count > 1,
     );
-}
-
-/** It was created by hand with a driver or an NFS server, which the spec doesn't show. */
-function isExternal(view: View, name: string): boolean {
-  return view.find('node', 'volume', name).some((node) => copyOn(node, name)?.IsExternal);
 }
 
 function volumesText(names: readonly string[]): string {

@@ -2,6 +2,7 @@
  * Decides which volumes tie a task to a node. In: a service's spec and a slot. Out: the names of the records that the
  * task needs, whether or not they exist yet. Pure.
  */
+
 import type { Service, ServiceSpec, Task, Volume } from '../../../proto/objects/objects.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import {
@@ -12,6 +13,7 @@ import {
 } from '../../../proto/options/volume-mounts.ts';
 import { modeName, volumeKey } from '../tables.ts';
 import type { View } from '../view.ts';
+import { isExternal } from './copies.ts';
 
 const noNames: readonly string[] = [];
 
@@ -87,13 +89,6 @@ export function isSingle({ Mode, Labels }: ServiceSpec): boolean {
 export function prefersLastNode(spec: ServiceSpec): boolean {
   const hasBind = writableBinds(spec).length > 0;
   return hasBind && isSingle(spec) && serviceOption(spec.Labels, 'volume.sticky') !== false;
-}
-
-/** A spec doesn't show that a volume was created by hand with a driver or an NFS server. Only nodes know. */
-function isExternal(view: View, name: string): boolean {
-  return view
-    .find('node', 'volume', name)
-    .some(({ Volumes }) => Volumes?.find(({ Name }) => Name === name)?.IsExternal);
 }
 
 /** Whether a service with one replica writes to the volume. Other services that mount it then run on its node. */

@@ -8,6 +8,16 @@ export function copyOn(node: ClusterNode | undefined, name: string): VolumeCopy 
   return node?.Volumes?.find(({ Name }) => Name === name);
 }
 
+/** Stock engines and older agents don't. */
+export function reportsVolumes(node: ClusterNode): boolean {
+  return hasCapability(node.Description.Engine.Labels, 'volumes');
+}
+
+/** A spec doesn't show that a volume was created by hand with a driver or an NFS server. Only nodes know. */
+export function isExternal(view: View, name: string): boolean {
+  return view.find('node', 'volume', name).some((node) => copyOn(node, name)?.IsExternal);
+}
+
 /** Whether a copy may hold data: it was not only created for a task that never started. */
 export function mayHoldData(copy: VolumeCopy | undefined): copy is VolumeCopy {
   return copy !== undefined && copy.Marker?.Generation !== 0;
@@ -28,7 +38,7 @@ export function evidenceOn(node: ClusterNode | undefined, volume: Volume): Volum
 /** `missing`: the owner no longer has the volume. `replaced`: it has another one of that name. */
 export function damageOf(view: View, volume: Volume): 'missing' | 'replaced' | undefined {
   const node = view.get('node', volume.NodeID);
-  if (!volume.Seen || !node || !hasCapability(node.Description.Engine.Labels, 'volumes')) return undefined;
+  if (!volume.Seen || !node || !reportsVolumes(node)) return undefined;
   const evidence = evidenceOn(node, volume);
   if (evidence === undefined) return 'missing';
   return volume.Seen === 'marker' && evidence !== 'marker' ? 'replaced' : undefined;

@@ -1,13 +1,13 @@
 /** The changes that start, continue and end an operation on volumes, and the checks that must pass for it. Pure. */
+
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Volume, VolumeOperation } from '../../../proto/objects/objects.ts';
-import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import type { SourceVolume } from '../../../proto/volumes/transfer-requests.ts';
 import type { Change } from '../change.ts';
 import type { View } from '../view.ts';
-import { copyOn, damageOf, mayHoldData, ownerName } from './copies.ts';
+import { copyOn, damageOf, mayHoldData, ownerName, reportsVolumes } from './copies.ts';
 import { volumesPlacedWith } from './users.ts';
 import { damaged, ownerRemoved } from './wait-reasons.ts';
 
@@ -58,7 +58,7 @@ export function sourceOf({ ID, Spec, Generation, Seen }: Volume): SourceVolume {
 
 /** Why a node can't send or receive data at present; undefined when it can. */
 export function refusalOfHost(node: ClusterNode): string | undefined {
-  if (!hasCapability(node.Description.Engine.Labels, 'volumes'))
+  if (!reportsVolumes(node))
     return `node ${nodeName(node)} runs a stock engine or an older shoald, which can't copy volumes: install the current shoald there`;
   return node.Status.State === 'down' ? `node ${nodeName(node)} is down` : undefined;
 }

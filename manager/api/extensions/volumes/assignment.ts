@@ -12,14 +12,21 @@ import { stackOfVolume } from '../../../model/access/ownership.ts';
 import type { Change } from '../../../model/change.ts';
 import type { View } from '../../../model/view.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
-import { copyOn, damageOf, mayHoldData, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
+import {
+  copyOn,
+  damageOf,
+  mayHoldData,
+  nodesWithData,
+  ownerName,
+  reportsVolumes,
+} from '../../../model/volumes/copies.ts';
 import { withOutcome } from '../../../model/volumes/operations.ts';
 import { presentUsersOf } from '../../../model/volumes/present-users.ts';
 import { newVolume, nextGeneration } from '../../../model/volumes/records.ts';
 import { followersOf, namesPlacedWith, usersOf } from '../../../model/volumes/users.ts';
 import { SpeculativeView } from '../../../store/speculative-view.ts';
 import { requireNoOperation } from './volume-lookup.ts';
-import { copiesOf, oldCopyAdvice, reportsVolumes } from './volume-responses.ts';
+import { copiesOf, oldCopyAdvice } from './volume-responses.ts';
 
 /** The engine's rule for the names of local volumes. */
 const validName = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$/;

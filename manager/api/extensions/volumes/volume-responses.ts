@@ -10,13 +10,19 @@ import type {
 } from '../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import { type ClusterNode, stackLabel, type Volume } from '../../../../proto/objects/objects.ts';
-import { hasCapability } from '../../../../proto/options/agent-capabilities.ts';
 import { isSlotPin, volumeMountsOf } from '../../../../proto/options/volume-mounts.ts';
 import { oldCopyKeptMs, oldCopyName, timeOfOldCopy } from '../../../../proto/volumes/copy-names.ts';
 import { stackOfVolume } from '../../../model/access/ownership.ts';
 import type { View } from '../../../model/view.ts';
 import { claimsOfTask, volumeNamed } from '../../../model/volumes/claims.ts';
-import { copyOn, damageOf, mayHoldData, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
+import {
+  copyOn,
+  damageOf,
+  mayHoldData,
+  nodesWithData,
+  ownerName,
+  reportsVolumes,
+} from '../../../model/volumes/copies.ts';
 import { candidatesFor } from '../../../model/volumes/location.ts';
 import { presentUsersOf } from '../../../model/volumes/present-users.ts';
 import { followersOf, namesPlacedWith } from '../../../model/volumes/users.ts';
@@ -191,11 +197,6 @@ export function oldCopyAdvice(view: View, name: string): string[] {
 
 function placeOf(node: ClusterNode): Pick<ListedCopy, 'NodeID' | 'Node' | 'IsNodeDown'> {
   return { NodeID: node.ID, Node: nodeName(node), IsNodeDown: node.Status.State === 'down' };
-}
-
-/** Stock engines and older agents don't. */
-export function reportsVolumes(node: ClusterNode): boolean {
-  return hasCapability(node.Description.Engine.Labels, 'volumes');
 }
 
 function statusOf(view: View, node: ClusterNode, name: string): ListedCopy['Status'] {

@@ -5,8 +5,8 @@ import { asId, type NodeId } from '../../../../proto/objects/ids.ts';
 import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
 import { groupBy } from '../../../../proto/runtime/grouping.ts';
 import { type Clock, within } from '../../../../proto/runtime/runtime.ts';
+import { reportsVolumes } from '../../../model/volumes/copies.ts';
 import type { ManagedCluster } from '../../api-host.ts';
-import { reportsVolumes } from './volume-responses.ts';
 
 export const listLimitMs = 2_000;
 /** Longer, because users choose between copies by their sizes. */
