@@ -13,10 +13,18 @@ const nearest: Readonly<Record<string, string>> = {
   run: '"shoal service create IMAGE" runs an image in the cluster',
 };
 
-/** Adds the hints; no help lists them. */
 export function addDockerHints(program: Command): void {
-  for (const [word, ours] of Object.entries(nearest)) {
-    program
+  addHints(program, nearest, (word) => `"docker ${word}" is for this node's containers`);
+}
+
+/** Adds commands that are refused with their hint and with what docker's command is for. No help lists them. */
+export function addHints(
+  parent: Command,
+  hints: Readonly<Record<string, string>>,
+  aboutDocker: (word: string) => string,
+): void {
+  for (const [word, ours] of Object.entries(hints)) {
+    parent
       .command(word, { hidden: true })
       .description(ours)
       // Without it, --help is answered by the hint too.
@@ -24,9 +32,7 @@ export function addDockerHints(program: Command): void {
       .argument('[words...]')
       .allowUnknownOption()
       .action(() => {
-        throw new UsageError(
-          `unknown command '${word}': ${ours}; "docker ${word}" is for this node's containers`,
-        );
+        throw new UsageError(`unknown command '${word}': ${ours}; ${aboutDocker(word)}`);
       });
   }
 }

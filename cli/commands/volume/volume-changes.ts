@@ -7,7 +7,7 @@ import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, forEach } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import { contentText } from '../../output/volume-text.ts';
-import { UsageError } from '../../usage-error.ts';
+import { addHints } from '../docker-command-hints.ts';
 import { explainOlderDaemon, volumePath } from './volume-requests.ts';
 
 export function addAssign(volume: Command, context: Context): void {
@@ -63,19 +63,6 @@ const dockerVerbs: Readonly<Record<string, string>> = {
     '"shoal volume rm $(shoal volume ls -q --filter dangling=true)" removes the volumes that no service mounts',
 };
 
-/** Adds the hints; no help lists them. */
 export function addVolumeHints(volume: Command): void {
-  for (const [verb, ours] of Object.entries(dockerVerbs)) {
-    volume
-      .command(verb, { hidden: true })
-      .description(ours)
-      .helpOption(false)
-      .argument('[words...]')
-      .allowUnknownOption()
-      .action(() => {
-        throw new UsageError(
-          `unknown command '${verb}': ${ours}; "docker volume ${verb}" is for this node's engine`,
-        );
-      });
-  }
+  addHints(volume, dockerVerbs, (verb) => `"docker volume ${verb}" is for this node's engine`);
 }
