@@ -28,7 +28,6 @@ import { schedulerReconciler } from '../scheduler/scheduler.ts';
 import type { Store } from '../store/store.ts';
 import { UsageCollector } from '../usage/usage-collector.ts';
 import { backupScheduler } from '../volumes/backups/backup-scheduler.ts';
-import { runBackup, runRestore } from '../volumes/backups/backups.ts';
 import { type ClusterBackupOptions, ClusterBackups } from '../volumes/backups/cluster-backups.ts';
 import { VolumeCleanup } from '../volumes/operations/cleanup.ts';
 import { VolumeOperations } from '../volumes/operations/operations.ts';
@@ -122,7 +121,7 @@ export class Leader {
     this.#add(new ClusterBackups(options));
     const { clockReader, raft } = options;
     const operations = { ...options, hosts: this.volumeHosts, members: () => raft.status().members };
-    this.#add(new VolumeOperations(operations, { ...runners, backup: runBackup, restore: runRestore }));
+    this.#add(new VolumeOperations(operations, runners));
     this.#add(new VolumeCleanup(operations));
     if (clockReader)
       this.#add(new ClockMonitor({ ...options, clockReader, members: () => raft.status().members }));
