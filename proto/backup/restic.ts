@@ -2,11 +2,13 @@
  * The adapter for restic, from release 0.14 on. In: a target with its credentials, which restic gets only through its
  * environment. Out: the snapshots of one repository, new snapshots, and restored directories.
  */
+
 import { stat } from 'node:fs/promises';
 import { isS3Target, type Retention } from '../options/backup-options.ts';
 import { ShoalError } from '../runtime/errors.ts';
-import { type ProgramOptions, type ProgramResult, runProgram, withTimeout } from '../runtime/run-program.ts';
+import { type ProgramOptions, type ProgramResult, runProgram } from '../runtime/run-program.ts';
 import type { Clock } from '../runtime/runtime.ts';
+import { withTimeout } from '../runtime/runtime.ts';
 import type { RepositoryAccess } from './backup-secret.ts';
 import { parseSnapshots, type Snapshot, type SnapshotFacts, tagOf, tagsOf } from './snapshot-tags.ts';
 

@@ -77,19 +77,3 @@ export async function runProgram(
   }
   return { status, stdout, stderr: stderr.trim() };
 }
-
-/** Runs `work` with a signal that also aborts after `timeoutMs`, with the error 'timeout' and `message`. */
-export async function withTimeout<T>(
-  { clock, signal }: Pick<ProgramOptions, 'clock' | 'signal'>,
-  timeoutMs: number,
-  message: string,
-  work: (signal: AbortSignal) => Promise<T>,
-): Promise<T> {
-  const late = new AbortController();
-  const timer = clock.after(timeoutMs, () => late.abort(new ShoalError('timeout', message)));
-  try {
-    return await work(signal ? AbortSignal.any([signal, late.signal]) : late.signal);
-  } finally {
-    timer.cancel();
-  }
-}

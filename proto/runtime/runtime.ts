@@ -2,6 +2,7 @@
  * Interfaces for time, random numbers and logging, which all code gets as parameters instead of using the
  * machine's. The real implementations are in cli/runtime.ts, the virtual ones in the simulator.
  */
+import { ShoalError } from './errors.ts';
 
 /** A timer that can be cancelled; cancelling it twice, or after it fired, does nothing. */
 export interface Timer {
@@ -78,4 +79,20 @@ export function delay(clock: Clock, delayMs: number): Promise<void> {
   return new Promise((resolve) => {
     clock.after(delayMs, resolve);
   });
+}
+
+/** Runs `work` with a signal that also aborts after `timeoutMs`, with the error 'timeout' and `message`. */
+export async function withTimeout<T>(
+  { clock, signal }: { readonly clock: Clock; readonly signal?: AbortSignal | undefined },
+  timeoutMs: number,
+  message: string,
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const late = new AbortController();
+  const timer = clock.after(timeoutMs, () => late.abort(new ShoalError('timeout', message)));
+  try {
+    return await work(signal ? AbortSignal.any([signal, late.signal]) : late.signal);
+  } finally {
+    timer.cancel();
+  }
 }
