@@ -27,7 +27,7 @@ export function refusalOf(
   if (record.refusal) return record.refusal;
   const { name, id, generation, expected } = record;
   const marker = found?.marker;
-  const inspect = `See its copies with "shoal volume inspect ${name}"`;
+  const inspect = `See its copies with "shoal volume inspect --pretty ${name}"`;
   const choose = `${inspect}, and choose one with "shoal volume assign ${name} NODE [--empty]"`;
   if (marker?.ID === id && marker.Generation > generation) {
     return `volume ${name} on node ${node} is newer than the managers expected when they assigned this task (generation ${marker.Generation}, not ${generation}). ${choose}`;

@@ -23,7 +23,7 @@ function findingsOfStatus({ Volume, LastSuccess, LastError, Schedule, IsOverdue 
   }
   if (IsOverdue) {
     const what = `its backup was due at ${Schedule?.DueAt} and has not been made; ${lastGood}`;
-    const look = Volume ? `see what holds it up: shoal volume inspect ${Volume}\n` : '';
+    const look = Volume ? `see what holds it up: shoal volume inspect --pretty ${Volume}\n` : '';
     return [{ where, what, remedy: `${look}${command}` }];
   }
   if (!LastSuccess?.Warning) return [];

@@ -23,7 +23,7 @@ export async function recordedData(
 ): Promise<RecordedData> {
   const volume = await volumes.inspect(name);
   if (volume && (!marker || hasMarker(volume, marker))) return { name, directory: directoryOf(volume) };
-  const message = `volume ${name} is missing or was replaced: see "shoal volume inspect ${name}"`;
+  const message = `volume ${name} is missing or was replaced: see "shoal volume inspect --pretty ${name}"`;
   throw new ShoalError('failed-precondition', message);
 }
 

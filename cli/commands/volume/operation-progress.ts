@@ -77,7 +77,7 @@ export async function outcomeOf(
       if (Operation?.ID !== id)
         throw new ShoalError(
           'conflict',
-          `the operation has ended, but its outcome is no longer stored: see "shoal volume inspect ${name}"`,
+          `the operation has ended, but its outcome is no longer stored: see "shoal volume inspect --pretty ${name}"`,
         );
       if (Operation.Progress) line.show(Operation.Progress);
     }

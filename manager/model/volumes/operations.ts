@@ -89,13 +89,13 @@ export function refusalOfOverwrite(
   if (!mayHoldData(copy)) return undefined;
   const generation = copy.Marker?.ID === volume.ID ? copy.Marker.Generation : undefined;
   if (generation !== undefined && generation > volume.Generation)
-    return `node ${node} has a newer copy of volume ${name} than the recorded one. Compare them with "shoal volume inspect ${name}"`;
+    return `node ${node} has a newer copy of volume ${name} than the recorded one. Compare them with "shoal volume inspect --pretty ${name}"`;
   if (isForced) return undefined;
   if (generation !== undefined && generation < volume.Generation) {
     if (generation >= (volume.AssignedGeneration ?? 0)) return undefined;
-    return `node ${node} has the copy of volume ${name} from before "shoal volume assign", which may have data that the present one lacks. Compare them with "shoal volume inspect ${name}". With --force, that copy is kept as an old copy for a week`;
+    return `node ${node} has the copy of volume ${name} from before "shoal volume assign", which may have data that the present one lacks. Compare them with "shoal volume inspect --pretty ${name}". With --force, that copy is kept as an old copy for a week`;
   }
-  return `node ${node} has other data in a volume named ${name}. Check it with "shoal volume inspect ${name}". With --force, that data is kept as an old copy for a week`;
+  return `node ${node} has other data in a volume named ${name}. Check it with "shoal volume inspect --pretty ${name}". With --force, that data is kept as an old copy for a week`;
 }
 
 /** The record after its new data was activated on its owner. The data on `source` is to become an old copy. */

@@ -62,12 +62,12 @@ export function damaged(view: View, volume: Volume, damage: 'missing' | 'replace
   const ways = waysWithout(view, name, volume.NodeID);
   return damage === 'missing'
     ? `volume ${name} is missing on node ${node}, which had its data. Bring it back there, ${ways}`
-    : `volume ${name} on node ${node} is not the one that had the data: it was replaced. Check it with "shoal volume inspect ${name}". Accept it with "shoal volume assign ${name} ${node}", ${ways}`;
+    : `volume ${name} on node ${node} is not the one that had the data: it was replaced. Check it with "shoal volume inspect --pretty ${name}". Accept it with "shoal volume assign ${name} ${node}", ${ways}`;
 }
 
 export function choice(view: View, name: string, nodes: readonly NodeId[]): string {
   const names = nodes.map((id) => nameOf(view, id)).sort();
-  return `volume ${name} exists on nodes ${names.join(', ')}, and it is not known which has the right data. Compare their sizes and last changes with "shoal volume inspect ${name}", then choose with "shoal volume assign ${name} NODE"`;
+  return `volume ${name} exists on nodes ${names.join(', ')}, and it is not known which has the right data. Compare their sizes and last changes with "shoal volume inspect --pretty ${name}", then choose with "shoal volume assign ${name} NODE"`;
 }
 
 export function apart(view: View, one: Place, other: Place): string {

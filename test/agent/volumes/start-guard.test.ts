@@ -85,7 +85,7 @@ describe('agent: the check of a task’s volumes', () => {
       if (!refusal) return assert.deepEqual(markerOn(node), marker(2));
       const { err = '' } = node.managers.last('t1')!;
       assert.match(err, refusal);
-      assert.match(err, /"shoal volume inspect data".*"shoal volume assign data NODE \[--empty\]"/);
+      assert.match(err, /"shoal volume inspect --pretty data".*"shoal volume assign data NODE \[--empty\]"/);
       assert.deepEqual([node.engine.states(), node.engine.volumes.stored], [[], before]);
     });
   }

@@ -33,7 +33,7 @@ export function requireNoOperation({ Spec, Operation }: Volume): void {
   if (!Operation) return;
   throw new ShoalError(
     'conflict',
-    `volume ${Spec.Name} is ${Operation.Description}; try again when that has ended (\`shoal volume inspect ${Spec.Name}\`)`,
+    `volume ${Spec.Name} is ${Operation.Description}; try again when that has ended (\`shoal volume inspect --pretty ${Spec.Name}\`)`,
   );
 }
 

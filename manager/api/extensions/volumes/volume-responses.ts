@@ -108,7 +108,9 @@ function remedies(view: View, { Spec: { Name }, NodeID }: Volume, state: VolumeS
   const other = others.length === 1 ? nodeName(others[0]!) : 'NODE';
   return [
     ...(others.length > 0
-      ? [`to use another copy (see shoal volume inspect ${Name}): shoal volume assign ${Name} ${other}`]
+      ? [
+          `to use another copy (see shoal volume inspect --pretty ${Name}): shoal volume assign ${Name} ${other}`,
+        ]
       : []),
     ...oldCopyAdvice(view, Name),
     `to restore a backup: shoal volume restore ${Name} --node NODE --force`,
