@@ -13,7 +13,7 @@ import type { View } from '../model/view.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
 import { candidatesFor, locate, type VolumeLocation } from '../model/volumes/location.ts';
 import { newVolume } from '../model/volumes/records.ts';
-import { followersOf, namesPlacedWith } from '../model/volumes/users.ts';
+import { boundUsersOf, namesPlacedWith } from '../model/volumes/users.ts';
 import type { NodeEntry } from './node-table.ts';
 import type { TaskGroup } from './task-groups.ts';
 
@@ -44,7 +44,7 @@ export class VolumePlacement {
     const nodeId = owner ?? task.Private.PreferredNode;
     if (nodeId) return entries.filter(({ id }) => id === nodeId);
     const expressions = names
-      .flatMap((name) => followersOf(view, name))
+      .flatMap((name) => boundUsersOf(view, name))
       .filter(({ service }) => service.ID !== task.ServiceID)
       .flatMap(({ service }) => service.Spec.TaskTemplate.Placement?.Constraints ?? []);
     if (expressions.length === 0) return undefined;

@@ -25,7 +25,7 @@ import {
   volumesOfTask,
 } from '../model/volumes/claims.ts';
 import { copyOn, evidenceOn, nodesWithData } from '../model/volumes/copies.ts';
-import { lastUses, reservationState, tasksOfFollowers } from '../model/volumes/last-use.ts';
+import { lastUses, reservationState, tasksBoundTo } from '../model/volumes/last-use.ts';
 import { newVolume } from '../model/volumes/records.ts';
 import { liveTasksOf, usersOf } from '../model/volumes/users.ts';
 import { refusalOn } from '../model/volumes/wait-reasons.ts';
@@ -165,7 +165,7 @@ function generationOn(node: ClusterNode, volume: Volume): number {
 /** The reconcilers of their services replace evicted tasks, and the replacements wait until the volume is available. */
 function evictions(view: View, volume: Volume): Change[] {
   const { Name } = volume.Spec;
-  const elsewhere = tasksOfFollowers(view, Name).filter(
+  const elsewhere = tasksBoundTo(view, Name).filter(
     (task) => task.NodeID !== volume.NodeID && mayRun(task) && claimsOfTask(view, task).includes(Name),
   );
   const held = volume.Operation?.StopsUsers ? liveTasksOf(view, volume).filter(mayRun) : [];

@@ -12,7 +12,7 @@ import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import type { Change } from '../change.ts';
 import type { View } from '../view.ts';
 import { withOperation } from './operations.ts';
-import { followersOf, volumesPlacedWith } from './users.ts';
+import { boundUsersOf, volumesPlacedWith } from './users.ts';
 
 export function hasBackupLabels(labels: Labels): boolean {
   return Object.keys(labels).some((label) => label.startsWith(optionLabel('backup')));
@@ -26,7 +26,7 @@ export function backupServiceOf(view: View, volume: Volume): Service | undefined
   if (isSlotPin(volume.Spec.Name)) return undefined;
   const stack = volume.Spec.Labels[stackLabel];
   const hasSchedule = ({ Spec }: Service) => Number(scheduleOfLabels(Spec.Labels) !== undefined);
-  return followersOf(view, volume.Spec.Name)
+  return boundUsersOf(view, volume.Spec.Name)
     .filter(
       ({ service: { Spec } }) =>
         hasBackupLabels(Spec.Labels) && (!stack || Spec.Labels[stackLabel] === stack),

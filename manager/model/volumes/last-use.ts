@@ -8,7 +8,7 @@ import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { slotKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { claimsOfTask } from './claims.ts';
-import { followersOf, tasksUsing } from './users.ts';
+import { boundUsersOf, tasksUsing } from './users.ts';
 
 /** How Docker's agents and ours begin the error of a container whose program could not be executed. */
 const startFailure = 'starting container failed';
@@ -70,8 +70,8 @@ export function lastUseInSlot(view: View, tasks: readonly Task[], name: string):
 }
 
 /** All tasks of the slots that mount the volume now and run on its node. */
-export function tasksOfFollowers(view: View, name: string): Task[] {
-  return followersOf(view, name).flatMap(({ service: { ID: ServiceID, Spec }, slot }) => {
+export function tasksBoundTo(view: View, name: string): Task[] {
+  return boundUsersOf(view, name).flatMap(({ service: { ID: ServiceID, Spec }, slot }) => {
     // With `sticky`, only the first slot follows a name that all slots mount.
     const Slot = slot ?? (serviceOption(Spec.Labels, 'volume.sticky') ? 1 : undefined);
     return Slot === undefined
@@ -87,7 +87,7 @@ export function tasksOfFollowers(view: View, name: string): Task[] {
 export function lastUses(view: View, name: string): VolumeUse[] {
   const usesOf = (tasks: readonly Task[]): VolumeUse[] =>
     [...groupBy(tasks, slotKey).values()].flatMap((slot) => lastUseInSlot(view, slot, name) ?? []);
-  const all = tasksOfFollowers(view, name);
+  const all = tasksBoundTo(view, name);
   const remaining = new Set(all.filter(({ DesiredState }) => DesiredState !== 'remove').map(slotKey));
   const uses = usesOf(all.filter((task) => remaining.has(slotKey(task))));
   return uses.some(({ isCertain }) => isCertain) ? uses : usesOf(all);

@@ -1,11 +1,11 @@
 /** Finds the services that need a volume now, so that it must not be removed. Pure. */
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import type { View } from '../view.ts';
-import { followersOf, usersOf, type VolumeUser } from './users.ts';
+import { boundUsersOf, usersOf, type VolumeUser } from './users.ts';
 
 /** The services that mount the name now. The volume of a slot that was scaled away has no user. */
 export function presentUsersOf(view: View, name: string): VolumeUser[] {
-  return (isSlotPin(name) ? followersOf : usersOf)(view, name).filter((user) => hasSlot(view, user));
+  return (isSlotPin(name) ? boundUsersOf : usersOf)(view, name).filter((user) => hasSlot(view, user));
 }
 
 /** Whether the service has the slot, or is about to create it. */

@@ -42,7 +42,7 @@ function slotWith({ scope, nameIn }: VolumeMount, name: string): number | undefi
 }
 
 /** The users whose tasks run on the volume's node. */
-export function followersOf(view: View, name: string): VolumeUser[] {
+export function boundUsersOf(view: View, name: string): VolumeUser[] {
   return usersOf(view, name).filter((user) => claimsOfUser(view, user).includes(name));
 }
 
@@ -55,7 +55,7 @@ function claimsOfUser(view: View, { service, slot = 1 }: VolumeUser): readonly s
 export function namesPlacedWith(view: View, name: string): string[] {
   const names = new Set([name]);
   for (const next of names) {
-    for (const user of followersOf(view, next)) {
+    for (const user of boundUsersOf(view, next)) {
       const slots = user.slot === undefined ? slotsOf(user.service) : [user.slot];
       for (const slot of slots) for (const other of claimsOfUser(view, { ...user, slot })) names.add(other);
     }

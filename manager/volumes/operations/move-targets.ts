@@ -4,7 +4,7 @@ import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Task, Volume } from '../../../proto/objects/objects.ts';
 import type { View } from '../../model/view.ts';
 import { hasData, refusalOfHost, refusalOfOverwrite } from '../../model/volumes/operations.ts';
-import { followersOf } from '../../model/volumes/users.ts';
+import { boundUsersOf } from '../../model/volumes/users.ts';
 import type { NodeFilter } from '../../scheduler/filter-types.ts';
 import { type NodeEntry, NodeTable } from '../../scheduler/node-table.ts';
 import { filtersFor, isAvailable } from '../../scheduler/placement-filters.ts';
@@ -53,7 +53,7 @@ type ServiceFilters = readonly (readonly [Service, NodeFilter[]])[];
 
 function filtersOf(view: View, table: NodeTable, volumes: readonly Volume[]): ServiceFilters {
   const services = new Set(
-    volumes.flatMap(({ Spec }) => followersOf(view, Spec.Name).map(({ service }) => service)),
+    volumes.flatMap(({ Spec }) => boundUsersOf(view, Spec.Name).map(({ service }) => service)),
   );
   return [...services].map((service) => {
     // Filters read nothing else of the task, and a service may have none at present.

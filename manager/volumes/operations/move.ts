@@ -6,7 +6,7 @@ import { within } from '../../../proto/runtime/runtime.ts';
 import type { MoveOperation } from '../../../proto/volumes/operations.ts';
 import type { StagingNeeds, TransferChannel } from '../../../proto/volumes/transfer-requests.ts';
 import { sourceOf, volumesMovedWith } from '../../model/volumes/operations.ts';
-import { followersOf } from '../../model/volumes/users.ts';
+import { boundUsersOf } from '../../model/volumes/users.ts';
 import { refusalOfPlacement } from './move-targets.ts';
 import type { OperationRun } from './operation-run.ts';
 import { replaceData, requireNoOtherContainer } from './replace-data.ts';
@@ -52,7 +52,7 @@ async function prepare(run: Run, volume: Volume, sizes: Map<string, number>): Pr
   await requireNoOtherContainer(run, volume, Source, 'writes to');
   const { labels, bytes, diskBytes, remap } = await run.request(Source, 'describe-source', sourceOf(volume));
   sizes.set(volume.Spec.Name, bytes);
-  for (const { service } of followersOf(run.view, volume.Spec.Name)) {
+  for (const { service } of boundUsersOf(run.view, volume.Spec.Name)) {
     if (service.Spec.Mode.Replicated?.Replicas === 0) continue;
     const { Image, PullOptions } = service.Spec.TaskTemplate.ContainerSpec;
     run.report({ Text: `pulling the image of ${service.Spec.Name}` });

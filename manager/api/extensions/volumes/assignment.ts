@@ -23,7 +23,7 @@ import {
 import { withOutcome } from '../../../model/volumes/operations.ts';
 import { presentUsersOf } from '../../../model/volumes/present-users.ts';
 import { newVolume, nextGeneration } from '../../../model/volumes/records.ts';
-import { followersOf, namesPlacedWith, usersOf } from '../../../model/volumes/users.ts';
+import { boundUsersOf, namesPlacedWith, usersOf } from '../../../model/volumes/users.ts';
 import { SpeculativeView } from '../../../store/speculative-view.ts';
 import { requireNoOperation } from './volume-lookup.ts';
 import { copiesOf, oldCopyAdvice } from './volume-responses.ts';
@@ -77,7 +77,7 @@ function checkUsers(view: View, name: string): void {
 
 /** Throws unless a record may be created for the name. */
 export function checkNewName(view: View, name: string): void {
-  if (isSlotPin(name) ? followersOf(view, name).length > 0 : validName.test(name)) return;
+  if (isSlotPin(name) ? boundUsersOf(view, name).length > 0 : validName.test(name)) return;
   if (isSlotPin(name)) throw new ShoalError('not-found', `volume ${name} not found`);
   throw new ShoalError(
     'invalid-argument',
@@ -156,7 +156,7 @@ function nodeWarnings({ name, node, isEmpty }: Assignment): string[] {
 }
 
 function constraintWarnings(view: View, { name, node }: Assignment): string[] {
-  const bound = new Set(followersOf(view, name).map(({ service }) => service.ID));
+  const bound = new Set(boundUsersOf(view, name).map(({ service }) => service.ID));
   return presentUsersOf(view, name)
     .filter(({ service }) => bound.has(service.ID))
     .filter(

@@ -25,7 +25,7 @@ import {
 } from '../../../model/volumes/copies.ts';
 import { candidatesFor } from '../../../model/volumes/location.ts';
 import { presentUsersOf } from '../../../model/volumes/present-users.ts';
-import { followersOf, namesPlacedWith } from '../../../model/volumes/users.ts';
+import { boundUsersOf, namesPlacedWith } from '../../../model/volumes/users.ts';
 
 /** The recorded volumes, and the names that wait for a choice. */
 export function listedVolumes(view: View): ListedVolume[] {
@@ -152,7 +152,7 @@ function withoutRecord(view: View, Name: string): Omit<ListedVolume, 'State'> {
 }
 
 export function listedUsers(view: View, name: string): ListedVolumeUser[] {
-  const bound = new Set(followersOf(view, name).map(({ service }) => service.ID));
+  const bound = new Set(boundUsersOf(view, name).map(({ service }) => service.ID));
   return presentUsersOf(view, name).map(({ service, slot, isWritable }) => ({
     ServiceID: service.ID,
     Service: service.Spec.Name,
