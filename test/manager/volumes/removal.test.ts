@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { waitFor } from '../../../deploy/demo/local-daemon.ts';
 import { VolumeOperations } from '../../../manager/volumes/operations/operations.ts';
-import { runners } from '../../../manager/volumes/operations/runners.ts';
+import { runners } from '../../../manager/volumes/runners.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { TestVolumes } from '../api/extensions/volumes/test-volumes.ts';
 import { type Answer, TestApi } from '../api/host.ts';

@@ -22,8 +22,8 @@ import { VolumeCleanup } from '../../../../manager/volumes/operations/cleanup.ts
 import { moveTargets } from '../../../../manager/volumes/operations/move-targets.ts';
 import type { OperationContext } from '../../../../manager/volumes/operations/operation-run.ts';
 import { VolumeOperations } from '../../../../manager/volumes/operations/operations.ts';
-import { runners } from '../../../../manager/volumes/operations/runners.ts';
 import { TransferRelay } from '../../../../manager/volumes/operations/transfer-relay.ts';
+import { runners } from '../../../../manager/volumes/runners.ts';
 import type { NodeId } from '../../../../proto/objects/ids.ts';
 import type { Task, Volume } from '../../../../proto/objects/objects.ts';
 import { requireRole } from '../../../../proto/rpc/caller-identity.ts';

@@ -1,0 +1,16 @@
+/** The list of the runners for the kinds of operations on volumes. */
+
+import { runBackup, runRestore } from './backups/backups.ts';
+import { runExport, runImport } from './operations/archive.ts';
+import { runMove } from './operations/move.ts';
+import type { Runners } from './operations/operations.ts';
+import { runRemoval } from './operations/removal.ts';
+
+export const runners: Runners = {
+  move: runMove,
+  import: runImport,
+  export: runExport,
+  backup: runBackup,
+  restore: runRestore,
+  remove: runRemoval,
+};
