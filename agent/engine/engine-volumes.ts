@@ -23,6 +23,8 @@ export interface VolumeContainer {
   readonly labels: Readonly<Record<string, string>>;
   /** A paused container is `running`. */
   readonly phase: 'created' | 'running' | 'ended';
+  /** The engine is removing it. It counts as `running`, because it may not have ended yet. */
+  readonly isBeingRemoved?: boolean;
   readonly isWriter: boolean;
   /** Whether preventStart has succeeded for it. */
   readonly isStartPrevented: boolean;

@@ -55,7 +55,7 @@ export class LocalVolumes {
    * 'in-use' when any other container has it.
    */
   async remove(name: string): Promise<boolean> {
-    const containers = await this.containersUsing(name);
+    const containers = (await this.containersUsing(name)).filter(({ isBeingRemoved }) => !isBeingRemoved);
     const other = containers.find(({ phase, labels }) => phase === 'running' || !(taskIdLabel in labels));
     if (other) {
       const remedy = other.phase === 'running' ? 'stop and remove' : 'remove';

@@ -94,6 +94,7 @@ export class DockerVolumes implements EngineVolumes {
       labels: Labels ?? {},
       // A container that is being removed by force may still run.
       phase: phaseOfState[State] ?? 'running',
+      isBeingRemoved: State === 'removing',
       isWriter: (Mounts ?? []).some((mount) => mount.Name === name && mount.RW !== false),
       isStartPrevented: missingNetwork in (NetworkSettings?.Networks ?? {}),
     }));

@@ -167,6 +167,16 @@ describe('volumes of nodes: requests', () => {
     assert.deepEqual(engine.states(), []);
   });
 
+  it('asks the leader to try again while the engine removes a container of the volume', async () => {
+    const { hosts, engine, until } = await linked();
+    const config = { HostConfig: { Mounts: [{ Type: 'volume', Source: 'data' }] } };
+    const labels = { 'com.docker.swarm.task.id': 't1' };
+    await until(engine.create({ name: 'db.1.t1', labels, image: 'db:1', config }));
+    const [container] = await engine.volumes.containersUsing('data');
+    engine.volumes.containersUsing = async () => [{ ...container!, phase: 'running', isBeingRemoved: true }];
+    await assert.rejects(until(hosts.request(nodeId, 'remove', { name: 'data' })), { code: 'unavailable' });
+  });
+
   for (const [cause, code] of [
     ['a cancellation', 'conflict'],
     ['the time limit', 'timeout'],
