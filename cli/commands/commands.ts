@@ -22,7 +22,7 @@ import { addNodeCommands } from './node.ts';
 import { addSecretConfigCommands } from './secret-config.ts';
 import { addServiceCommands } from './service/service.ts';
 import { addTaskCommands } from './service/why.ts';
-import { addStackCommands } from './stack.ts';
+import { addStackCommands } from './stack/stack.ts';
 import { addSwarmCommands } from './swarm.ts';
 import { addSystemCommands } from './system.ts';
 import { addVolumeCommands } from './volume/volume.ts';

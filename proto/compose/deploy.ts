@@ -1,21 +1,8 @@
-/**
- * Compiles the `deploy` section of a service and its published ports: replicas, resources, placement, restarts and
- * updates.
- */
+/** Compiles the `deploy` section of a service: replicas, resources, placement, restarts and updates. */
 
-import { mostPorts } from '../networks/published-ports.ts';
-import type {
-  EndpointSpec,
-  Placement,
-  PortConfig,
-  RestartPolicy,
-  ServiceMode,
-  TaskSpec,
-  UpdateConfig,
-} from '../objects/objects.ts';
+import type { Placement, RestartPolicy, ServiceMode, TaskSpec, UpdateConfig } from '../objects/objects.ts';
 import { parseConstraints } from '../options/placement-constraint.ts';
 import { parseDuration } from '../syntax/duration.ts';
-import { parsePorts } from '../syntax/port-syntax.ts';
 import { parseBytes, parseCpus } from '../syntax/quantity.ts';
 import { gpuReservationOf } from './gpu-reservation.ts';
 import type { ComposeDeploy, ComposeService } from './schema.ts';
@@ -143,50 +130,5 @@ export function updateConfigOf(
     Monitor: scope.given([...path, 'monitor'], config.monitor, parseDuration),
     MaxFailureRatio: config.max_failure_ratio,
     Order: config.order,
-  });
-}
-
-/** The endpoint mode and the ports, sorted by published port as in Docker. */
-export function endpointOf(scope: Scope, path: Path, service: ComposeService): EndpointSpec | undefined {
-  const ports = (service.ports ?? []).flatMap((port, index) =>
-    portsOf(scope, [...path, 'ports', index], port),
-  );
-  const Mode = service.deploy?.endpoint_mode;
-  if (Mode === undefined && ports.length === 0) return undefined;
-  const sorted = ports.sort((a, b) => (a.PublishedPort ?? 0) - (b.PublishedPort ?? 0));
-  return present<EndpointSpec>({ Mode, Ports: some(sorted) });
-}
-
-function portsOf(scope: Scope, path: Path, port: NonNullable<ComposeService['ports']>[number]): PortConfig[] {
-  return typeof port === 'string' ? shortPorts(scope, path, port) : [longPort(scope, path, port)];
-}
-
-function shortPorts(scope: Scope, path: Path, port: string): PortConfig[] {
-  const read = scope.attempt(path, () => parsePorts(port, mostPorts));
-  if (read?.hostIp) warnOfAddress(scope, path, port);
-  return read?.ports ?? [];
-}
-
-/** In Docker's words. */
-function warnOfAddress(scope: Scope, path: Path, port: string): void {
-  scope.warn(path, `ignoring IP-address (${port}) service will listen on '0.0.0.0'`);
-}
-
-type LongPort = Exclude<NonNullable<ComposeService['ports']>[number], string>;
-
-function longPort(scope: Scope, path: Path, port: LongPort): PortConfig {
-  if (port.host_ip) warnOfAddress(scope, path, `${port.host_ip}:${port.published ?? ''}:${port.target}`);
-  for (const field of ['target', 'published'] as const) {
-    const value = port[field];
-    if (value !== undefined && (value > 65535 || (field === 'target' && value < 1))) {
-      scope.error([...path, field], `${value} is not a valid port: use 1 to 65535`);
-    }
-  }
-  return present<PortConfig>({
-    Name: port.name,
-    Protocol: port.protocol ?? 'tcp',
-    TargetPort: port.target,
-    PublishedPort: port.published === 0 ? undefined : port.published,
-    PublishMode: port.mode ?? 'ingress',
   });
 }

@@ -1,4 +1,5 @@
 /** Compiles a service of a compose file to the spec that `docker stack deploy` would create. */
+
 import { asId } from '../objects/ids.ts';
 import type {
   ContainerSpec,
@@ -12,9 +13,10 @@ import type {
 import { dependencyConditions, formatDependencies, optionLabel } from '../options/service-options.ts';
 import { splitWords } from '../syntax/command-line.ts';
 import { parseDuration } from '../syntax/duration.ts';
-import { endpointOf, modeOf, placementOf, resourcesOf, restartOf, updateConfigOf } from './deploy.ts';
+import { modeOf, placementOf, resourcesOf, restartOf, updateConfigOf } from './deploy.ts';
 import { readEnvFile } from './env-files.ts';
 import { type ComposeMount, parseShortMount, parseTmpfs } from './mount.ts';
+import { endpointOf } from './ports.ts';
 import { privilegeLabels } from './privileges.ts';
 import { type ComposeService, ignoredServiceKeys } from './schema.ts';
 import { present, type Scope, some } from './scope.ts';

@@ -1,0 +1,100 @@
+/** Plans and deploys a compiled stack, and prints what changes. */
+import type { Plan } from '../../../proto/api/services.ts';
+import { type DeployAnswer, deployBody, type ObjectName } from '../../../proto/api/stacks.ts';
+import type { CompiledStack } from '../../../proto/compose/compose.ts';
+import { type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
+import type { Context } from '../../client/command-context.ts';
+import { registryAuthHeaders } from '../../client/registry-auth.ts';
+import { print, printExact, printNote } from '../../output/output.ts';
+import { printServices } from '../../output/plan-summary.ts';
+import { fetchServices } from '../service/service.ts';
+import { printWarnings, type WaitFlags, waitForConvergence } from '../service/service-edit.ts';
+
+interface RequestFlags {
+  readonly prune?: boolean;
+  readonly withRegistryAuth?: boolean;
+}
+
+export type DeployFlags = RequestFlags & WaitFlags & { readonly planVersion?: string };
+export type PlanFlags = RequestFlags & { readonly format?: string };
+
+export function stackPath(name: string): string {
+  return `/stacks/${encodeURIComponent(name)}`;
+}
+
+export async function deployStack(
+  context: Context,
+  name: string,
+  compiled: CompiledStack,
+  flags: DeployFlags,
+): Promise<void> {
+  const done = await context
+    .client()
+    .put<DeployAnswer>(stackPath(name), requestOf(compiled, flags), { planVersion: flags.planVersion });
+  printWarnings(done.Warnings);
+  report(done);
+  await waitForStack(context, name, done, flags);
+}
+
+/** `command`: the one that applies the plan. */
+export async function printPlan(
+  context: Context,
+  name: string,
+  compiled: CompiledStack,
+  flags: PlanFlags,
+  command = 'stack deploy',
+): Promise<void> {
+  const plan = await context
+    .client()
+    .post<DeployAnswer & Plan>(`${stackPath(name)}/plan`, requestOf(compiled, flags));
+  if (flags.format === 'json') return printExact(JSON.stringify(plan, undefined, 2));
+  printWarnings(plan.Warnings);
+  const others = (names: readonly ObjectName[]) => names.filter((one) => one.Kind !== 'service');
+  for (const { Kind, Name } of others(plan.Created)) print(`create ${Kind} ${Name}`);
+  for (const { Kind, Name } of others(plan.Updated)) print(`update ${Kind} ${Name}`);
+  printServices(plan.Services);
+  for (const { Kind, Name } of plan.Unchanged) print(`leave ${Kind} ${Name}`);
+  print(`Nothing was changed. To apply exactly this plan: ${command} --plan-version ${plan.Version}`);
+}
+
+function requestOf(compiled: CompiledStack, flags: RequestFlags) {
+  const credentials = flags.withRegistryAuth ? { Credentials: credentialsOf(compiled.services) } : {};
+  return { ...deployBody(compiled, flags.prune ?? false), ...credentials };
+}
+
+/** Service → the credentials of its image's registry, as the API's header carries them. */
+function credentialsOf(services: readonly ServiceSpec[]): Record<string, string> {
+  const authHeaderOf = registryAuthHeaders(process.env, printNote);
+  return Object.fromEntries(
+    services.flatMap(({ Name, TaskTemplate }) => {
+      const header = authHeaderOf(TaskTemplate.ContainerSpec.Image)['X-Registry-Auth'];
+      return header === undefined ? [] : [[Name, header]];
+    }),
+  );
+}
+
+export async function waitForStack(
+  context: Context,
+  name: string,
+  done: DeployAnswer,
+  flags: WaitFlags,
+): Promise<void> {
+  if (flags.detach) return;
+  const changed = [...done.Created, ...done.Updated].map((one) => one.Name);
+  for (const service of await fetchServices(context, [`label=${stackLabel}=${name}`])) {
+    if (!flags.quiet) printNote(service.Spec.Name);
+    // A service that this deployment does not change may show an earlier rollback, which is no failure of the deployment.
+    const rollback = !changed.includes(service.Spec.Name);
+    await waitForConvergence(context, service.ID, { ...flags, rollback });
+  }
+}
+
+export function report(done: DeployAnswer): void {
+  const printAll = (verb: string, names: readonly ObjectName[]): void => {
+    for (const { Kind, Name } of names) print(`${verb} ${Kind} ${Name}`);
+  };
+  printAll('Creating', done.Created);
+  printAll('Updating', done.Updated);
+  printAll('Removing', done.Removed);
+  if (done.Created.length + done.Updated.length + done.Removed.length === 0) print('Nothing to change.');
+}

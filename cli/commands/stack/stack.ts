@@ -1,0 +1,151 @@
+/** shoal stack: services that belong together, from compose files. */
+
+import { type Command, Option } from 'commander';
+import type { DeployAnswer } from '../../../proto/api/stacks.ts';
+import { stackLabel } from '../../../proto/objects/objects.ts';
+import { delay } from '../../../proto/runtime/runtime.ts';
+import { type Context, collect, forEach, listOptions } from '../../client/command-context.ts';
+import { type Column, type ListOptions, print, printExact, printList } from '../../output/output.ts';
+import { listTasks, type TaskListFlags, taskListOptions } from '../../output/task-table.ts';
+import { naturalOrder } from '../../output/value-text.ts';
+import { refuseFlags } from '../../usage-error.ts';
+import { addHistory } from '../service/history.ts';
+import { fetchServices, serviceColumns } from '../service/service.ts';
+import { printWarnings, type WaitFlags, waitOptions } from '../service/service-edit.ts';
+import { type ComposeFlags, compiler, compileStack, composeInput, composeOptions } from './compose-files.ts';
+import {
+  type DeployFlags,
+  deployStack,
+  type PlanFlags,
+  printPlan,
+  report,
+  stackPath,
+  waitForStack,
+} from './deploy.ts';
+
+interface ListedStack {
+  Name: string;
+  Services: number;
+}
+
+/** Adds the noun with its verbs. */
+export function addStackCommands(program: Command, context: Context): void {
+  const stack = program.command('stack').description('manage stacks');
+  addDeploy(stack, context);
+  addPlan(stack, context);
+  listOptions(stack.command('ls').alias('list').description('list stacks')).action(
+    async (flags: ListOptions) => {
+      const stacks = await context.client().get<ListedStack[]>('/stacks');
+      stacks.sort((a, b) => naturalOrder(a.Name, b.Name));
+      printList(stacks, stackColumns, (row) => row.Name, flags);
+    },
+  );
+  taskListOptions(stack.command('ps').description('list the tasks in the stack').argument('<stack>')).action(
+    async (name: string, flags: TaskListFlags) => {
+      await requireStack(context, name);
+      await listTasks(context, { label: [`${stackLabel}=${name}`] }, flags);
+    },
+  );
+  listOptions(stack.command('services').description('list the services in the stack').argument('<stack>'))
+    .option('-f, --filter <filter>', 'filter by id, name, label or mode (key=value)', collect)
+    .action(async (name: string, flags: ListOptions & { filter?: string[] }) => {
+      await requireStack(context, name);
+      const services = await fetchServices(context, [...(flags.filter ?? []), `label=${stackLabel}=${name}`]);
+      printList(services, serviceColumns, (row) => row.ID, flags);
+    });
+  addRemove(stack, context);
+  addHistory(stack, context, 'stacks');
+  addStackRollback(stack, context);
+  const config = composeOptions(
+    stack.command('config').description('output the final compose file, after merging and interpolation'),
+  ).action(async (flags: ComposeFlags) => {
+    const input = composeInput(flags);
+    const { compileCompose, parseCompose } = await compiler();
+    parseCompose(input);
+    const compiled = compileCompose(input, 'stack');
+    printWarnings(compiled.warnings);
+    printExact(compiled.source.trimEnd());
+  });
+  refuseFlags(config, ['--skip-interpolation']);
+}
+
+function addRemove(stack: Command, context: Context): void {
+  stack
+    .command('rm')
+    .aliases(['remove', 'down'])
+    .description('remove stacks')
+    .argument('<stack...>')
+    .option('-d, --detach', 'do not wait for stack removal (default; use --detach=false to wait)')
+    .action((names: string[], flags: WaitFlags) =>
+      forEach(names, async (name) => {
+        const done = await context.client().delete<DeployAnswer>(stackPath(name));
+        for (const { Kind, Name } of done.Removed) print(`Removing ${Kind} ${Name}`);
+        if (flags.detach === false) await waitUntilGone(context, name);
+      }),
+    );
+}
+
+const gonePollMs = 200;
+
+/** Waits until no task of a removed stack is left. */
+async function waitUntilGone(context: Context, name: string): Promise<void> {
+  const filters = JSON.stringify({ label: { [`${stackLabel}=${name}`]: true } });
+  while ((await context.client().get<unknown[]>('/tasks', { filters })).length > 0) {
+    await delay(context.clock, gonePollMs);
+  }
+}
+
+const stackColumns: Column<ListedStack>[] = [
+  { heading: 'NAME', field: 'Name', value: (row) => row.Name },
+  { heading: 'SERVICES', field: 'Services', value: (row) => String(row.Services) },
+];
+
+async function requireStack(context: Context, name: string): Promise<void> {
+  await context.client().get(stackPath(name));
+}
+
+function addDeploy(stack: Command, context: Context): void {
+  const command = stack
+    .command('deploy')
+    .alias('up')
+    .description('deploy a new stack or update an existing stack atomically')
+    .argument('<stack>')
+    .option('--prune', 'prune services that are no longer referenced')
+    .option('--plan-version <version>', 'deploy only if `stack plan` still gives this version')
+    .option('--with-registry-auth', 'send registry authentication details to the nodes')
+    .addOption(
+      // The nodes resolve an image when they pull it.
+      new Option('--resolve-image <when>').choices(['always', 'changed', 'never']).hideHelp(),
+    );
+  waitOptions(composeOptions(command)).action(async (name: string, flags: ComposeFlags & DeployFlags) =>
+    deployStack(context, name, await compileStack(name, flags), flags),
+  );
+}
+
+function addStackRollback(stack: Command, context: Context): void {
+  const command = stack
+    .command('rollback')
+    .description('roll back a stack to an earlier deployment')
+    .argument('<stack>')
+    .requiredOption('--to <number>', 'deployment to roll back to (see `stack history`)');
+  waitOptions(command).action(async (name: string, flags: WaitFlags & { readonly to: string }) => {
+    const done = await context
+      .client()
+      .post<DeployAnswer>(`${stackPath(name)}/rollback`, {}, { to: flags.to });
+    report(done);
+    await waitForStack(context, name, done, flags);
+  });
+}
+
+function addPlan(stack: Command, context: Context): void {
+  const command = stack
+    .command('plan')
+    .description('show what a deploy would change, without applying it')
+    .argument('<stack>')
+    .option('--prune', 'include the services that deploy --prune would remove');
+  composeOptions(command)
+    .option('--format <format>', 'output format: json')
+    .action(async (name: string, flags: ComposeFlags & PlanFlags) =>
+      printPlan(context, name, await compileStack(name, flags), flags),
+    );
+}
