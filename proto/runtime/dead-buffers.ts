@@ -1,0 +1,31 @@
+/**
+ * Frees the buffers of bulk data early. Sockets and pipes allocate a buffer for each read, outside of V8's heap, so V8
+ * lets about 100 MB of them pile up and then collects the whole heap. Collecting the young generation takes about a
+ * millisecond and frees them too.
+ */
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+
+const collectEveryBytes = 8 * 2 ** 20;
+
+type Collect = (options: { type: 'minor' }) => void;
+
+let collect: Collect | undefined;
+let uncollectedBytes = 0;
+
+/** Counts bytes that were read and are only passed on. */
+export function countDeadBytes(bytes: number): void {
+  uncollectedBytes += bytes;
+  if (uncollectedBytes < collectEveryBytes) return;
+  uncollectedBytes = 0;
+  collect ??= collectorOfV8();
+  collect({ type: 'minor' });
+}
+
+/** Only contexts that are created while the flag is set have `gc`. Without it, V8 frees the buffers later. */
+function collectorOfV8(): Collect {
+  setFlagsFromString('--expose-gc');
+  const gc = runInNewContext('globalThis.gc') as Collect | undefined;
+  setFlagsFromString('--no-expose-gc');
+  return gc ?? (() => {});
+}
