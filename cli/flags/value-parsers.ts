@@ -143,7 +143,8 @@ function parsePort(text: string, what: string): number {
 export function parsePublish(text: string): PortConfig[] {
   if (text.includes('=')) return [parseLongPublish(text, `--publish ${text}`)];
   const plain = text.replace(/(?<=\d)\/$/, '');
-  const { ports, hostIp } = readFlag(plain, '--publish', (short) => parsePorts(short, mostPorts));
+  const ports = readFlag(plain, '--publish', (short) => parsePorts(short, mostPorts));
+  const hostIp = ports[0]?.HostIP;
   if (hostIp === undefined) return ports;
   throw refuse(
     `--publish ${text}: a service publishes its ports on all addresses of a node; leave out ${hostIp}`,

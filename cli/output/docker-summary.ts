@@ -2,6 +2,7 @@
  * Objects as docker prints them for `inspect --format pretty`, to the character, because scripts read that. `--pretty` is for
  * people and shows more. In: an object of the API. Out: its text. Pure.
  */
+import { addressedPorts } from '../../proto/networks/port-addresses.ts';
 import type { ClusterNode, Secret, Service, ServiceMode, UpdateConfig } from '../../proto/objects/objects.ts';
 import { goText, sortedEntries, typed } from './go-value.ts';
 import { ago, binarySize, durationText } from './value-text.ts';
@@ -170,8 +171,9 @@ function resourceLines({ Spec: { TaskTemplate } }: Service): Lines {
 }
 
 function endpointLines({ Endpoint, Spec }: Service): Lines {
-  const ports = (Endpoint.Ports ?? []).flatMap((port) => [
+  const ports = addressedPorts({ Endpoint, Spec }).flatMap((port) => [
     ` PublishedPort = ${port.PublishedPort ?? 0}`,
+    ...when(port.HostIP, () => [`  HostIP = ${port.HostIP}`]),
     `  Protocol = ${port.Protocol ?? ''}`,
     `  TargetPort = ${port.TargetPort}`,
     `  PublishMode = ${port.PublishMode ?? ''}`,

@@ -1,7 +1,7 @@
 /** A service as `service inspect --pretty` prints it, in docker's order and with its terms. Pure. */
+import { addressedPorts } from '../../proto/networks/port-addresses.ts';
 import type {
   ContainerSpec,
-  PortConfig,
   ResourceLimits,
   ResourceReservations,
   Service,
@@ -9,6 +9,7 @@ import type {
   TaskSpec,
   UpdateConfig,
 } from '../../proto/objects/objects.ts';
+import type { AddressedPort } from '../../proto/syntax/port-syntax.ts';
 import { ago, binarySize, durationText } from './value-text.ts';
 
 /** The lines of a service, joined. */
@@ -48,7 +49,7 @@ export function prettyService(service: Service, nowMs: number): string {
       ? [`Networks: ${task.Networks!.map((network) => network.Target).join(' ')} `]
       : []),
     `Endpoint Mode:\t${Spec.EndpointSpec?.Mode ?? 'vip'}`,
-    ...ports(service.Endpoint.Ports ?? []),
+    ...ports(addressedPorts(service)),
     ...health(task.ContainerSpec),
   ].join('\n');
 }
@@ -152,12 +153,13 @@ function resources({ Resources }: TaskSpec): string[] {
   return lines.length > 0 ? ['Resources:', ...lines] : [];
 }
 
-function ports(list: readonly PortConfig[]): string[] {
+function ports(list: readonly AddressedPort[]): string[] {
   if (list.length === 0) return [];
   return [
     'Ports:',
     ...list.flatMap((port) => [
       ` PublishedPort = ${port.PublishedPort ?? 0}`,
+      ...(port.HostIP ? [`  HostIP = ${port.HostIP}`] : []),
       `  Protocol = ${port.Protocol ?? 'tcp'}`,
       `  TargetPort = ${port.TargetPort}`,
       `  PublishMode = ${port.PublishMode ?? 'ingress'}`,

@@ -1,9 +1,13 @@
 /** The list of tasks that `service ps`, `node ps` and `stack ps` share. */
 
 import type { Command } from 'commander';
+import { addressText } from '../../proto/networks/port-addresses.ts';
+import { isIngressPort } from '../../proto/networks/published-ports.ts';
 import type { NetworkId } from '../../proto/objects/ids.ts';
-import type { ClusterNode, PortConfig, Service, TaskSpec, TaskStatus } from '../../proto/objects/objects.ts';
+import type { ClusterNode, Service, TaskSpec, TaskStatus } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
+import type { AddressedPort } from '../../proto/syntax/port-syntax.ts';
 import { type Context, collect, listOptions, splitFilter } from '../client/command-context.ts';
 import { type Column, type ListOptions, printList } from './output.ts';
 import { ago, capital, cut, naturalOrder, shortImageName } from './value-text.ts';
@@ -157,15 +161,20 @@ function errorOf(task: ListedTask, width: number): string {
   return cut(`"${text}"`, isTerminal(task.Status.State) ? width : Math.max(width, 100));
 }
 
-/** `*:8080->80/tcp`. */
-export function portText(port: PortConfig): string {
-  return `*:${port.PublishedPort ?? ''}->${port.TargetPort}/${port.Protocol ?? 'tcp'}`;
+/** `*:8080->80/tcp`, or `127.0.0.1:8080->80/tcp`. */
+export function portText(port: AddressedPort): string {
+  return `${addressText(port.HostIP)}:${port.PublishedPort ?? ''}->${port.TargetPort}/${port.Protocol ?? 'tcp'}`;
 }
 
 /** The ports of the routing mesh, consecutive ones as a range: `*:8080-8081->80-81/tcp`. */
-export function ingressPorts(ports: readonly PortConfig[]): string {
+export function ingressPorts(ports: readonly AddressedPort[]): string {
+  return [...groupBy(ports.filter(isIngressPort), ({ HostIP }) => addressText(HostIP))]
+    .flatMap(([address, own]) => rangesOf(own).map((range) => `${address}:${range}`))
+    .join(', ');
+}
+
+function rangesOf(ports: readonly AddressedPort[]): string[] {
   const numbers = ports
-    .filter(({ PublishMode = 'ingress' }) => PublishMode === 'ingress')
     .map(({ Protocol = 'tcp', PublishedPort = 0, TargetPort }) => ({ Protocol, PublishedPort, TargetPort }))
     .sort((a, b) => a.Protocol.localeCompare(b.Protocol) || a.PublishedPort - b.PublishedPort);
   const ranges: { protocol: string; published: number[]; targets: number[] }[] = [];
@@ -181,9 +190,9 @@ export function ingressPorts(ports: readonly PortConfig[]): string {
       range.targets.push(TargetPort);
     } else ranges.push({ protocol: Protocol, published: [PublishedPort], targets: [TargetPort] });
   }
-  return ranges
-    .map(({ protocol, published, targets }) => `*:${rangeText(published)}->${rangeText(targets)}/${protocol}`)
-    .join(', ');
+  return ranges.map(
+    ({ protocol, published, targets }) => `${rangeText(published)}->${rangeText(targets)}/${protocol}`,
+  );
 }
 
 function rangeText(numbers: readonly number[]): string {

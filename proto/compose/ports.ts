@@ -24,8 +24,8 @@ function portsOf(scope: Scope, path: Path, port: NonNullable<ComposeService['por
 
 function shortPorts(scope: Scope, path: Path, port: string): PortConfig[] {
   const read = scope.attempt(path, () => parsePorts(port, mostPorts));
-  if (read?.hostIp) warnOfAddress(scope, path, port);
-  return read?.ports ?? [];
+  if (read?.[0]?.HostIP) warnOfAddress(scope, path, port);
+  return (read ?? []).map(({ HostIP: _, ...one }) => one);
 }
 
 /** In Docker's words. */

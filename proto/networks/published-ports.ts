@@ -21,8 +21,9 @@ export const mostPorts = 20_000;
 export function endpointOf(service: Pick<Service, 'Spec' | 'Endpoint'>): Service['Endpoint'] {
   const asked = service.Spec.EndpointSpec;
   const specified = (asked?.Ports ?? []).map(withDefaults);
+  const numbered = new Set(specified.map(portKey));
   const published = (service.Endpoint.Ports ?? []).filter(
-    (port) => isIngressPort(port) && port.PublishedPort,
+    (port) => isIngressPort(port) && port.PublishedPort && !numbered.has(portKey(port)),
   );
   const given = groupBy(published, targetKey);
   const ports = specified.map((port): PortConfig => {

@@ -1,6 +1,7 @@
 /** Published ports as Docker's users write them: `[[ip:]published:]target[/protocol]`, with ranges. Pure. */
 import type { PortConfig } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
+import { formatAddress, parseUnmapped } from './ip-address.ts';
 
 /** The parts of a port as written. */
 interface PortParts {
@@ -10,13 +11,12 @@ interface PortParts {
   readonly protocol: string | undefined;
 }
 
-interface PublishedPorts {
-  readonly ports: PortConfig[];
-  /** The address on which the port was asked for. Services publish ports on all addresses of a node. */
-  readonly hostIp?: string;
-}
+/** A port on one address of the nodes; without `HostIP`, on all of them. */
+export type AddressedPort = PortConfig & { HostIP?: string };
 
-const portForm = /^(?:(\[[^\]]+\]|[^:]*):)?(?:([\d-]*):)?([\d-]+)(?:\/(\w+))?$/;
+/** An IPv6 address may lack its brackets when both ports follow it. */
+const portForm =
+  /^(?:(\[[^\]]+\]|[^:]*|[\da-fA-F:.]+(?=:[\d-]*:[\d-]+(?:\/|$))):)?(?:([\d-]*):)?([\d-]+)(?:\/(\w+))?$/;
 
 /** The parts of a port; undefined when it is malformed. The numbers are not checked. */
 export function splitPort(text: string): PortParts | undefined {
@@ -30,7 +30,7 @@ export function splitPort(text: string): PortParts | undefined {
 /**
  * The ports of one entry, at most `mostPorts`, published in ingress mode as Docker does. Throws 'invalid-argument'.
  */
-export function parsePorts(text: string, mostPorts: number): PublishedPorts {
+export function parsePorts(text: string, mostPorts: number): AddressedPort[] {
   const parts = splitPort(text);
   if (!parts) throw invalid(text, 'write [published:]target[/protocol]');
   const protocol = (parts.protocol ?? 'tcp').toLowerCase();
@@ -44,16 +44,33 @@ export function parsePorts(text: string, mostPorts: number): PublishedPorts {
   const targets: number[] = range.length === 1 ? Array(Math.max(published.length, 1)).fill(range[0]!) : range;
   if (published.length > 0 && published.length !== targets.length)
     throw invalid(text, 'the two ranges differ in length');
-  const ports = targets.map((target, index): PortConfig => {
+  const address = parts.hostIp ? { HostIP: parseHostIp(parts.hostIp) } : {};
+  return targets.map((target, index): AddressedPort => {
     const publishedPort = published[index];
     return {
       Protocol: protocol,
       TargetPort: target,
       ...(publishedPort ? { PublishedPort: publishedPort } : {}),
       PublishMode: 'ingress',
+      ...address,
     };
   });
-  return { ports, ...(parts.hostIp ? { hostIp: parts.hostIp } : {}) };
+}
+
+/** Multicast and broadcast addresses, and link-local IPv6 addresses, which need the name of an interface. */
+const unusableAddress = /^(?:2(?:2[4-9]|3\d)\.|255\.255\.255\.255$|(?:ff[\da-f]|fe[89ab])[\da-f]:)/;
+
+/** The address for a published port, in its usual form. Throws 'invalid-argument'. */
+export function parseHostIp(text: string): string {
+  const parsed = parseUnmapped(text.replace(/^\[(.*)\]$/, '$1'));
+  const address = parsed && formatAddress(parsed);
+  if (address !== undefined && !unusableAddress.test(address)) return address;
+  const kind =
+    address === undefined ? 'is not an IP address' : 'is a multicast, broadcast or link-local address';
+  throw new ShoalError(
+    'invalid-argument',
+    `can't publish a port on ${JSON.stringify(text)}, which ${kind}: write an address of a node, such as 127.0.0.1 or [::1]`,
+  );
 }
 
 function readRange(range: string, text: string, mostPorts: number): number[] {

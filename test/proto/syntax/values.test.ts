@@ -98,36 +98,26 @@ describe('syntax of values', () => {
   ]);
 
   table('ports', (text) => parsePorts(text, 100), [
-    ['80', { ports: [{ Protocol: 'tcp', TargetPort: 80, PublishMode: 'ingress' }] }],
-    [':80', { ports: [{ Protocol: 'tcp', TargetPort: 80, PublishMode: 'ingress' }] }],
-    [
-      '53:53/UDP',
-      { ports: [{ Protocol: 'udp', TargetPort: 53, PublishedPort: 53, PublishMode: 'ingress' }] },
-    ],
+    ['80', [{ Protocol: 'tcp', TargetPort: 80, PublishMode: 'ingress' }]],
+    [':80', [{ Protocol: 'tcp', TargetPort: 80, PublishMode: 'ingress' }]],
+    ['53:53/UDP', [{ Protocol: 'udp', TargetPort: 53, PublishedPort: 53, PublishMode: 'ingress' }]],
     [
       '[::1]:8080:80',
-      {
-        ports: [{ Protocol: 'tcp', TargetPort: 80, PublishedPort: 8080, PublishMode: 'ingress' }],
-        hostIp: '[::1]',
-      },
+      [{ Protocol: 'tcp', TargetPort: 80, PublishedPort: 8080, PublishMode: 'ingress', HostIP: '::1' }],
     ],
     [
       '8080-8081:80-81',
-      {
-        ports: [
-          { Protocol: 'tcp', TargetPort: 80, PublishedPort: 8080, PublishMode: 'ingress' },
-          { Protocol: 'tcp', TargetPort: 81, PublishedPort: 8081, PublishMode: 'ingress' },
-        ],
-      },
+      [
+        { Protocol: 'tcp', TargetPort: 80, PublishedPort: 8080, PublishMode: 'ingress' },
+        { Protocol: 'tcp', TargetPort: 81, PublishedPort: 8081, PublishMode: 'ingress' },
+      ],
     ],
     [
       '8080-8081:80',
-      {
-        ports: [
-          { Protocol: 'tcp', TargetPort: 80, PublishedPort: 8080, PublishMode: 'ingress' },
-          { Protocol: 'tcp', TargetPort: 80, PublishedPort: 8081, PublishMode: 'ingress' },
-        ],
-      },
+      [
+        { Protocol: 'tcp', TargetPort: 80, PublishedPort: 8080, PublishMode: 'ingress' },
+        { Protocol: 'tcp', TargetPort: 80, PublishedPort: 8081, PublishMode: 'ingress' },
+      ],
     ],
     ['8080-8082:80-81'],
     ['1-101:1-101'],

@@ -1,0 +1,177 @@
+/**
+ * The host addresses of published ports. Pure. Docker's API has no field for them, so a label of the service lists the
+ * ports that have one, in the short form of `--publish`: `127.0.0.1:5432:5432/tcp,[::1]::80/tcp`. In: ports with
+ * addresses, or a spec. Out: the other of the two.
+ */
+import type { Labels, PortConfig, Service, ServiceSpec } from '../objects/objects.ts';
+import { ShoalError } from '../runtime/errors.ts';
+import { groupBy } from '../runtime/grouping.ts';
+import { isIpv6 } from '../syntax/ip-address.ts';
+import { type AddressedPort, parsePorts } from '../syntax/port-syntax.ts';
+import { isIngressPort, mostPorts, portKey } from './published-ports.ts';
+
+export const portAddressesLabel = 'shoal.publish-addresses';
+
+type Spec = Pick<ServiceSpec, 'EndpointSpec'> & { readonly Labels?: Labels | undefined };
+
+export function isLoopback(address: string): boolean {
+  return address === '::1' || address.startsWith('127.');
+}
+
+/** Whether it stands for all addresses of a node. */
+export function isWildcard(address: string | undefined): address is undefined | '0.0.0.0' | '::' {
+  return address === undefined || address === '0.0.0.0' || address === '::';
+}
+
+/** An address as it is written before a port: `127.0.0.1`, `[::1]`, and `*` for all. */
+export function addressText(address: string | undefined): string {
+  if (address === undefined) return '*';
+  return isIpv6(address) ? `[${address}]` : address;
+}
+
+/** `127.0.0.1:8080:80/tcp`. */
+export function addressedPortText(port: AddressedPort): string {
+  return `${addressText(port.HostIP)}:${entryKey(port)}`;
+}
+
+/** What an entry of the label has in common with its port in the spec. */
+function entryKey({ PublishedPort, TargetPort, Protocol = 'tcp' }: PortConfig): string {
+  return `${PublishedPort || ''}:${TargetPort}/${Protocol}`;
+}
+
+/** The entries of the label's value. Throws 'invalid-argument'. */
+export function parsePortAddresses(value: string): AddressedPort[] {
+  const entries = new Map<string, AddressedPort>();
+  for (const text of value.split(',')) {
+    for (const port of parsePorts(text.trim(), mostPorts)) {
+      if (isWildcard(port.HostIP)) throw invalid(`the label ${portAddressesLabel} has no address in ${text}`);
+      entries.set(addressedPortText(port), port);
+    }
+    if (entries.size > mostPorts)
+      throw invalid(`a service can have at most ${mostPorts} ports with an address`);
+  }
+  return [...entries.values()];
+}
+
+function entriesOf({ Labels }: Spec): AddressedPort[] {
+  const value = Labels?.[portAddressesLabel];
+  return value === undefined ? [] : parsePortAddresses(value);
+}
+
+export function hasPortAddresses({ Labels }: Spec): boolean {
+  return Labels?.[portAddressesLabel] !== undefined;
+}
+
+/**
+ * The ports of `spec`, once for each of their addresses. `ports` may be the same with the numbers that the allocator or
+ * an engine has chosen.
+ */
+export function withAddresses(
+  spec: Spec,
+  ports: readonly PortConfig[] = spec.EndpointSpec?.Ports ?? [],
+): AddressedPort[] {
+  if (!hasPortAddresses(spec)) return [...ports];
+  const entries = groupBy(entriesOf(spec), entryKey);
+  const numbered = new Set(spec.EndpointSpec?.Ports?.map(portKey));
+  return ports.flatMap((port) => {
+    const asked = numbered.has(portKey(port)) ? port : { ...port, PublishedPort: 0 };
+    return entries.get(entryKey(asked))?.map(({ HostIP }) => ({ ...port, HostIP: HostIP! })) ?? [port];
+  });
+}
+
+/** The published ports of a service, once for each of their addresses. */
+export function addressedPorts({ Spec, Endpoint }: Pick<Service, 'Spec' | 'Endpoint'>): AddressedPort[] {
+  return withAddresses(Spec, Endpoint.Ports ?? []);
+}
+
+/**
+ * Target ports that are published in ingress mode over TCP, but never on all addresses. A node with a proxy reaches its
+ * tasks through ports of its engine, which must then be on the loopback address.
+ */
+export function privateTargets(ports: readonly AddressedPort[]): Set<number> {
+  const proxied = ports.filter((port) => isIngressPort(port) && (port.Protocol ?? 'tcp') === 'tcp');
+  const targets = new Set(proxied.map(({ TargetPort }) => TargetPort));
+  for (const { HostIP, TargetPort } of proxied) if (HostIP === undefined) targets.delete(TargetPort);
+  return targets;
+}
+
+/** The ports that an engine reports for a task of `spec`, with the addresses on which it has bound them. */
+export function boundByEngine(spec: Spec, reported: readonly PortConfig[]): AddressedPort[] {
+  const targetOf = ({ TargetPort, Protocol = 'tcp' }: PortConfig) => `${TargetPort}/${Protocol}`;
+  const onHost = new Set(spec.EndpointSpec?.Ports?.filter((port) => !isIngressPort(port)).map(targetOf));
+  const ports = groupBy(reported, (port) => onHost.has(targetOf(port)));
+  const targets = privateTargets(withAddresses(spec));
+  const forProxy = (ports.get(false) ?? []).map((port) =>
+    targets.has(port.TargetPort) ? { ...port, HostIP: '127.0.0.1' } : port,
+  );
+  return [...withAddresses(spec, ports.get(true) ?? []), ...forProxy];
+}
+
+/** Throws 'invalid-argument' for an entry of the label that names no port: the port that was meant would be public. */
+export function checkPortAddresses(spec: Spec): void {
+  const keys = new Set(spec.EndpointSpec?.Ports?.map(entryKey));
+  const stray = entriesOf(spec).find((entry) => !keys.has(entryKey(entry)));
+  if (stray === undefined) return;
+  throw invalid(
+    `the label ${portAddressesLabel} names ${addressedPortText(stray)}, which is not a port of the service: change the label together with the ports, as "shoal service update --publish-add" and "--publish-rm" do`,
+  );
+}
+
+/** The ports for a spec, and the label with their addresses if they have any. Throws 'invalid-argument'. */
+export function splitAddresses(requested: readonly AddressedPort[]): { Ports: PortConfig[]; Labels: Labels } {
+  const groups = groupBy(requested, (port) => (port.PublishedPort ? portKey(port) : entryKey(port)));
+  const repeated = new Set<AddressedPort>();
+  for (const group of groups.values()) {
+    if (group.every(({ HostIP }) => HostIP === undefined)) continue;
+    checkSamePort(group);
+    for (const port of group.slice(1)) repeated.add(port);
+  }
+  const Ports = requested.filter((port) => !repeated.has(port)).map(({ HostIP: _, ...port }) => port);
+  const value = formatEntries(requested.filter(({ HostIP }) => !isWildcard(HostIP)));
+  return { Ports, Labels: value === '' ? {} : { [portAddressesLabel]: value } };
+}
+
+/** The spec has a published port only once, so its addresses can't differ in anything else. */
+function checkSamePort(group: readonly AddressedPort[]): void {
+  const first = group[0]!;
+  for (const port of group) {
+    const both = `ports ${addressedPortText(first)} and ${addressedPortText(port)}`;
+    if (isWildcard(port.HostIP) !== isWildcard(first.HostIP))
+      throw invalid(`${both} overlap: publish the port either on all addresses or on single ones`);
+    if (port.TargetPort !== first.TargetPort || isIngressPort(port) !== isIngressPort(first)) {
+      throw invalid(
+        `${both} need the same target and mode, because they are the same published port: give one of them another number`,
+      );
+    }
+  }
+  if (group.every(({ HostIP }) => HostIP === '::')) {
+    throw invalid(
+      `port ${addressedPortText(first)} can't be limited to all IPv6 addresses: name one address, or leave [::] out to publish it on IPv4 too`,
+    );
+  }
+}
+
+/** Sorted, so that the same ports always give the same label, and with ranges, so that it stays short. */
+function formatEntries(ports: readonly AddressedPort[]): string {
+  const groups = groupBy(ports, ({ HostIP, Protocol = 'tcp', PublishedPort, TargetPort }) =>
+    [HostIP, Protocol, PublishedPort ? PublishedPort - TargetPort : 'any'].join(' '),
+  );
+  const entries = [...groups.values()].flatMap((group) => {
+    const { HostIP, Protocol = 'tcp', PublishedPort, TargetPort } = group[0]!;
+    const targets = new Set(group.map((port) => port.TargetPort));
+    return [...targets]
+      .filter((first) => !targets.has(first - 1))
+      .map((first) => {
+        let count = 1;
+        while (targets.has(first + count)) count += 1;
+        const range = (from: number) => (count === 1 ? `${from}` : `${from}-${from + count - 1}`);
+        const published = PublishedPort ? range(first + PublishedPort - TargetPort) : '';
+        return `${addressText(HostIP)}:${published}:${range(first)}/${Protocol}`;
+      });
+  });
+  return entries.sort().join(',');
+}
+
+function invalid(message: string): ShoalError {
+  return new ShoalError('invalid-argument', message);
+}
