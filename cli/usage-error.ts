@@ -74,5 +74,5 @@ export function takeSwitchValues(program: Command, words: readonly string[]): st
 /** Whether the words after the command's first argument belong to a container's command. */
 function takesContainerWords(command: Command): boolean {
   const path = `${command.parent?.name()} ${command.name()}`;
-  return path === 'service create' || path === 'task exec';
+  return ['service create', 'task exec', 'compose exec'].includes(path);
 }

@@ -5,7 +5,7 @@ import { fullImageName } from '../../proto/syntax/image-registry.ts';
 
 /**
  * Keeps values that a deploy does not change: the digest to which the file's image was resolved, with its platforms, the
- * count of forced updates, and the replicas when the file has no number.
+ * count of forced updates unless the request raises it, and the replicas when the file has no number.
  */
 export function withStoredValues(spec: ServiceSpec, existing: Service | undefined): ServiceSpec {
   const Mode = withReplicas(spec.Mode, existing);
@@ -24,7 +24,9 @@ export function withStoredValues(spec: ServiceSpec, existing: Service | undefine
       ...task,
       ContainerSpec: { ...task.ContainerSpec, Image },
       ...(Platforms ? { Placement: { ...task.Placement, Platforms } } : {}),
-      ...(kept.ForceUpdate === undefined ? {} : { ForceUpdate: kept.ForceUpdate }),
+      ...(kept.ForceUpdate === undefined
+        ? {}
+        : { ForceUpdate: Math.max(kept.ForceUpdate, task.ForceUpdate ?? 0) }),
     },
   };
 }
