@@ -3,9 +3,12 @@
  * node, the engine's networks that it is attached to, its files of secrets and configs. Out: the request. It
  * sets what Docker's swarm mode sets, so that `docker inspect` of a task's container shows the same.
  */
+
 import type { HealthConfig__Output } from '../../proto/generated/docker/swarmkit/v1/HealthConfig.ts';
 import type { Mount__Output } from '../../proto/generated/docker/swarmkit/v1/Mount.ts';
 import type { Privileges__Output } from '../../proto/generated/docker/swarmkit/v1/Privileges.ts';
+import { privateTargets, withAddresses } from '../../proto/networks/port-addresses.ts';
+import type { PortConfig } from '../../proto/objects/objects.ts';
 import { parseTmpfsOptions } from '../../proto/options/tmpfs-options.ts';
 import { nanosecondsOf } from '../../proto/rpc/wire-values.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
@@ -281,16 +284,33 @@ function portBindings(
   task: WireTask,
   { hasProxy }: NodeForTasks,
 ): Record<string, { HostIp: string; HostPort: string }[]> {
+  const spec = {
+    Labels: task.service_annotations?.labels,
+    EndpointSpec: { Ports: task.endpoint?.spec?.ports?.map(portConfigOf) ?? [] },
+  };
+  const ports = withAddresses(spec, task.endpoint?.ports?.map(portConfigOf) ?? []);
+  const onLoopback = privateTargets(ports);
   const bindings: Record<string, { HostIp: string; HostPort: string }[]> = {};
-  for (const port of task.endpoint?.ports ?? []) {
-    const isOfHost = port.publish_mode === 'HOST';
-    if (!isOfHost && !(hasProxy && (port.protocol ?? 'TCP') === 'TCP')) continue;
-    const key = portKey(port);
+  for (const { Protocol, TargetPort, PublishedPort, PublishMode, HostIP = '' } of ports) {
+    if (PublishMode !== 'host' && !(hasProxy && Protocol === 'tcp')) continue;
+    const key = `${TargetPort}/${Protocol}`;
     bindings[key] ??= [];
-    const chosen = isOfHost && port.published_port ? String(port.published_port) : '';
-    bindings[key].push({ HostIp: '', HostPort: chosen });
+    bindings[key].push(
+      PublishMode === 'host'
+        ? { HostIp: HostIP, HostPort: PublishedPort ? String(PublishedPort) : '' }
+        : { HostIp: onLoopback.has(TargetPort) ? '127.0.0.1' : '', HostPort: '' },
+    );
   }
   return bindings;
+}
+
+function portConfigOf(port: WirePort): PortConfig {
+  return {
+    Protocol: (port.protocol ?? 'TCP').toLowerCase() as NonNullable<PortConfig['Protocol']>,
+    TargetPort: port.target_port ?? 0,
+    PublishedPort: port.published_port ?? 0,
+    PublishMode: port.publish_mode === 'HOST' ? 'host' : 'ingress',
+  };
 }
 
 /**

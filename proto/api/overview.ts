@@ -1,7 +1,9 @@
 /** The responses of /swarm/overview and /swarm/usage: what the dashboard's lists show of each object. */
+
 import type { NetworkId, NodeId, SecretId, ServiceId, TaskId } from '../objects/ids.ts';
 import type * as objects from '../objects/objects.ts';
 import type { DesiredState, TaskState } from '../objects/task-state.ts';
+import type { AddressedPort } from '../syntax/port-syntax.ts';
 
 export interface NodeRow extends Pick<objects.NodeSpec, 'Availability' | 'Labels'> {
   ID: NodeId;
@@ -25,7 +27,7 @@ export interface ServiceRow {
   Completed: number;
   /** Tasks that are to run; for a job, to complete. */
   Desired: number;
-  Ports: objects.PortConfig[];
+  Ports: AddressedPort[];
   Networks: string[];
   Secrets: SecretId[];
   Update: (Pick<objects.UpdateStatus, 'State' | 'Message'> & { Done: number }) | undefined;

@@ -2,6 +2,7 @@
 
 import type { Command } from 'commander';
 import type { ServiceStatus } from '../../../proto/api/docker.ts';
+import { addressedPorts } from '../../../proto/networks/port-addresses.ts';
 import type { Service, ServiceMode, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, collect, filterQuery, forEach, listOptions } from '../../client/command-context.ts';
@@ -78,8 +79,8 @@ export const serviceColumns: readonly Column<ListedService>[] = [
   {
     heading: 'PORTS',
     field: 'Ports',
-    value: (row) => (row.Endpoint.Ports ?? []).map(portText).join(', '),
-    raw: (row) => ingressPorts(row.Endpoint.Ports ?? []),
+    value: (row) => addressedPorts(row).map(portText).join(', '),
+    raw: (row) => ingressPorts(addressedPorts(row)),
   },
 ];
 

@@ -5,6 +5,7 @@
 
 import { isIP } from 'node:net';
 import type { ServiceStatus } from '../../../proto/api/docker.ts';
+import { boundByEngine, hasPortAddresses } from '../../../proto/networks/port-addresses.ts';
 import type {
   Cluster,
   ClusterNode,
@@ -196,14 +197,20 @@ export function taskResponse(view: View, task: Task, now: number): ResponseObjec
     JobIteration,
     ...shown
   } = task;
-  const template = view.get('revision', RevisionID)?.Spec.TaskTemplate;
+  const spec = view.get('revision', RevisionID)?.Spec;
+  const template = spec?.TaskTemplate;
+  const ports = Status.PortStatus?.Ports;
+  const PortStatus =
+    spec && ports && hasPortAddresses(spec)
+      ? { Ports: boundByEngine(spec, ports) }
+      : (Status.PortStatus ?? {});
   const reason = reasonForList(view, task, now);
   return {
     ...shown,
     // The first slot of a job is 0, which Docker leaves out.
     ...(Slot ? { Slot } : {}),
     ...(JobIteration ? { JobIteration: iterationResponse(JobIteration) } : {}),
-    Status: { ...Status, ...(reason === '' ? {} : { Err: reason }), PortStatus: Status.PortStatus ?? {} },
+    Status: { ...Status, ...(reason === '' ? {} : { Err: reason }), PortStatus },
     Spec: template ? taskSpecResponse(template) : {},
     ...(AssignedGenericResources ? { GenericResources: AssignedGenericResources } : {}),
     ...(NetworksAttachments

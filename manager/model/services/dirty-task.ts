@@ -6,6 +6,7 @@
  * credentials, which only the next pull needs (moby#31063), placement as long as the task's node satisfies the
  * constraints, and another notation with the same meaning.
  */
+import { portAddressesLabel } from '../../../proto/networks/port-addresses.ts';
 import type { RevisionId } from '../../../proto/objects/ids.ts';
 import type { ContainerSpec, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { canonicalServiceSpec, sameValue } from '../../../proto/objects/spec-normalization.ts';
@@ -50,5 +51,6 @@ function partsOf(spec: ServiceSpec): { endpoint: unknown; container: unknown; pl
   const { Placement, ContainerSpec, ...rest } = (TaskTemplate ?? {}) as Partial<ServiceSpec['TaskTemplate']>;
   const { PullOptions: _credentials, ...container } = (ContainerSpec ?? {}) as Partial<ContainerSpec>;
   const privileges = privilegesOf(spec.Labels ?? {});
-  return { endpoint: EndpointSpec, container: { ...rest, container, privileges }, placement: Placement };
+  const endpoint = { EndpointSpec, addresses: spec.Labels?.[portAddressesLabel] };
+  return { endpoint, container: { ...rest, container, privileges }, placement: Placement };
 }

@@ -1,6 +1,7 @@
 /** Lists of services and jobs, and one service. */
 
 import type { ServiceRow } from '../../../../proto/api/overview.ts';
+import { addressText } from '../../../../proto/networks/port-addresses.ts';
 import type { Service } from '../../../../proto/objects/objects.ts';
 import { ServiceActions } from '../actions/service-actions.tsx';
 import { useApi } from '../data/api.ts';
@@ -18,7 +19,10 @@ import { VolumesOf } from './volumes.tsx';
 const tasksText = (row: ServiceRow) =>
   isJob(row) ? `${row.Completed}/${row.Desired} completed` : `${row.Running}/${row.Desired}`;
 const portsText = ({ Ports }: ServiceRow) =>
-  Ports.map((port) => `${port.PublishedPort ?? '*'}→${port.TargetPort}/${port.Protocol}`).join(' ');
+  Ports.map(
+    ({ HostIP, PublishedPort = '*', TargetPort, Protocol }) =>
+      `${HostIP ? `${addressText(HostIP)}:` : ''}${PublishedPort}→${TargetPort}/${Protocol}`,
+  ).join(' ');
 const scheduleText = ({ Cron }: ServiceRow) => Cron && `${Cron.Schedule} (${Cron.Timezone})`;
 
 function columnsWith(...middle: Column<ServiceRow>[]): Column<ServiceRow>[] {

@@ -1,5 +1,7 @@
 /** The rows of the overview: what a list shows of each object. Pure. */
+
 import type { RowKind, Rows } from '../../../../proto/api/overview.ts';
+import { addressedPorts } from '../../../../proto/networks/port-addresses.ts';
 import {
   type ClusterNode,
   type Network,
@@ -81,7 +83,7 @@ function serviceRow(service: Service, view: View, now: number) {
     Running: status.RunningTasks,
     Completed: status.CompletedTasks,
     Desired: completions,
-    Ports: service.Endpoint.Ports ?? [],
+    Ports: addressedPorts(service),
     Networks: [
       ...new Set([
         ...Networks.map(({ Target }) => Target),
