@@ -5,6 +5,7 @@ import type { Labels } from '../../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
+import { delay } from '../../../proto/runtime/runtime.ts';
 import type { VolumeSize } from '../../../proto/volumes/requests.ts';
 import type { EngineVolume, EngineVolumes, VolumeContainer } from '../engine-volumes.ts';
 import { isDataDirectory, measureDirectory, readMarker, writeMarker } from './volume-directory.ts';
@@ -14,6 +15,8 @@ import { isDataDirectory, measureDirectory, readMarker, writeMarker } from './vo
  * that their error shows.
  */
 const missingNetwork = 'shoal-task-has-ended-and-must-not-write-to-its-volumes-again';
+
+const removalWaitsMs = [25, 50, 100, 200, 400, 800, 1_600, 1_600];
 
 interface ListedVolume {
   Name: string;
@@ -87,7 +90,14 @@ export class DockerVolumes implements EngineVolumes {
 
   async containersUsing(name: string): Promise<VolumeContainer[]> {
     const filters = JSON.stringify({ volume: [name] });
-    const listed = await this.#api.get<ListedContainer[]>('/containers/json', { all: true, filters });
+    const list = () => this.#api.get<ListedContainer[]>('/containers/json', { all: true, filters });
+    let listed = await list();
+    // A task's container is removed right after it has ended, which is when moves and removals of volumes go on.
+    for (const waitMs of removalWaitsMs) {
+      if (!listed.some(({ State }) => State === 'removing')) break;
+      await delay(this.#api.clock, waitMs);
+      listed = await list();
+    }
     return listed.map(({ Id, Names, State, Labels, Mounts, NetworkSettings }) => ({
       id: Id,
       name: Names?.[0]?.slice(1) ?? Id,
