@@ -4,7 +4,7 @@ import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Task, Volume } from '../../../proto/objects/objects.ts';
 import type { View } from '../../model/view.ts';
 import { hasData, refusalOfHost, refusalOfOverwrite } from '../../model/volumes/operations.ts';
-import { boundUsersOf } from '../../model/volumes/users.ts';
+import { boundUsersOf, liveTasksOf } from '../../model/volumes/users.ts';
 import type { NodeFilter } from '../../scheduler/filter-types.ts';
 import { type NodeEntry, NodeTable } from '../../scheduler/node-table.ts';
 import { filtersFor, isAvailable } from '../../scheduler/placement-filters.ts';
@@ -47,6 +47,17 @@ export function refusalOfPlacement(
   const entry = table.nodes.get(target);
   if (entry?.node.Spec.Availability === 'active' && !isAvailable(entry)) return undefined;
   return entry && refusalOfEntry(entry, filtersOf(view, table, volumes));
+}
+
+/**
+ * Why new data on `target` would stop a service that runs, and not start it again. Without a running service nothing is
+ * refused, so that data can be brought back before the constraints are adapted to other nodes.
+ */
+export function refusalOfNewOwner(view: View, volume: Volume, target: NodeId): string | undefined {
+  const isOwnerUp = view.get('node', volume.NodeID)?.Status.State === 'ready';
+  if (target === volume.NodeID || !isOwnerUp || liveTasksOf(view, volume).length === 0) return undefined;
+  const refusal = refusalOfPlacement(view, [volume], target);
+  return refusal && `${refusal}. Choose another node with --node, or change that first`;
 }
 
 type ServiceFilters = readonly (readonly [Service, NodeFilter[]])[];

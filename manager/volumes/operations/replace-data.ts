@@ -3,6 +3,7 @@
  * the tasks run. Then they are stopped, one log entry changes owner and generation, and the target activates the data.
  * A failure before that entry leaves everything as it was. After it nothing goes back by itself.
  */
+
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, Volume } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -12,6 +13,7 @@ import type { StagingNeeds } from '../../../proto/volumes/transfer-requests.ts';
 import { afterActivation, hasData, refusalOfOverwrite } from '../../model/volumes/operations.ts';
 import { nextGeneration } from '../../model/volumes/records.ts';
 import { liveTasksOf, tasksUsing } from '../../model/volumes/users.ts';
+import { refusalOfNewOwner } from './move-targets.ts';
 import type { OperationRun } from './operation-run.ts';
 
 const activationRetryMs = 1_000;
@@ -80,6 +82,10 @@ function check(run: Run, source: DataSource): void {
     if (refusal) throw new ShoalError('failed-precondition', refusal);
   }
   source.check?.();
+  const refusal = withData(run)
+    .map((volume) => refusalOfNewOwner(run.view, volume, run.operation.Target))
+    .find(Boolean);
+  if (refusal) throw new ShoalError('failed-precondition', refusal);
 }
 
 async function prepare(run: Run, source: DataSource): Promise<void> {

@@ -59,6 +59,14 @@ describe('importing and exporting a volume', () => {
     assert.deepEqual(cluster.source.engine.files(cluster.oldCopies(cluster.source)[0]!), ['log', 'payload']);
   });
 
+  it('refuses a node on which the running service could not start again', async () => {
+    cluster.world.force('db', { Placement: { Constraints: ['node.hostname!=n2'] } });
+    await cluster.runsOn(cluster.source);
+    const { stderr } = await cluster.shoal('volume', 'import', '--force', '--node', 'n2', 'data', local);
+    assert.match(stderr, /node n2 can't run service db: .*Choose another node/);
+    await cluster.isCompleteOn(cluster.source);
+  });
+
   it('records a new name only when its import succeeds', async () => {
     await assert.rejects(
       upload(Buffer.from('no archive'.repeat(100)), 'fresh'),
