@@ -1,5 +1,6 @@
 /** The stored kinds of services: the service, its revisions and its tasks. */
 
+import { hasPortAddresses } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort, needsIngress, portKey } from '../../../proto/networks/published-ports.ts';
 import type { Service, ServiceMode, ServiceRevision, Task } from '../../../proto/objects/objects.ts';
 import { dependencyNames } from '../../../proto/options/service-options.ts';
@@ -43,8 +44,11 @@ export const service: StoredKind<Service> = {
           .map(portKey),
       ),
     ),
-    /** `true` for those that publish ports in ingress mode. */
-    ingress: by(['Spec'], ({ Spec }) => (needsIngress(Spec) ? ['true'] : [])),
+    /**
+     * `true` for those that publish ports in ingress mode or on an address. A node has the rule that guards 127.0.0.1 only
+     * while it has a network.
+     */
+    ingress: by(['Spec'], ({ Spec }) => (needsIngress(Spec) || hasPortAddresses(Spec) ? ['true'] : [])),
     /** The names of services that it may depend on; see dependencies.ts. */
     dependency: by(['Spec'], ({ Spec }) => dependencyNames(Spec.Labels)),
     /** The volumes that it mounts; see volumeKey. */
