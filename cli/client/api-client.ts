@@ -16,7 +16,7 @@ import { type Duplex, Readable } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
 import { errorCodeHeader, errorOfResponse } from '../../proto/api/http-errors.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
-import { type Clock, delay } from '../../proto/runtime/runtime.ts';
+import { type Clock, delay, withTimeout } from '../../proto/runtime/runtime.ts';
 import { realClock } from '../runtime.ts';
 import { watchForSilence } from './silent-daemon.ts';
 import { parseSshHost, SshAgent, type SshHost } from './ssh-connection.ts';
@@ -83,6 +83,19 @@ export class ApiClient {
     return this.#call('GET', path, query);
   }
 
+  /** For a request that the daemon passes on to a server that may never answer. Rejects with 'timeout'. */
+  async getWithin<T>(timeoutMs: number, path: string, headers: Headers): Promise<T> {
+    const late = `no answer within ${timeoutMs / 1000} s`;
+    const exchange = async (signal: AbortSignal) => {
+      try {
+        return await readResponse(await this.#send('GET', this.#urlOf(path, {}), undefined, headers, signal));
+      } catch (error) {
+        throw signal.reason ?? error;
+      }
+    };
+    return jsonOf(await this.#inTurn(() => withTimeout({ clock: realClock }, timeoutMs, late, exchange)));
+  }
+
   /** A body of bytes is sent as it is, and so is a stream. When the stream fails, the request breaks off. */
   post<T>(path: string, body?: unknown, query: Query = {}, headers: Headers = {}): Promise<T> {
     return this.#call('POST', path, query, body, headers);
@@ -103,12 +116,8 @@ export class ApiClient {
     body?: unknown,
     headers: Headers = {},
   ): Promise<T> {
-    const [response, text] = await this.#inTurn(async () => {
-      const answer = await this.#send(method, this.#urlOf(path, query), body, headers);
-      return [answer, await readText(answer)] as const;
-    });
-    if (!isSuccess(response)) throw errorOf(response, text);
-    return (text === '' ? undefined : JSON.parse(text)) as T;
+    const url = this.#urlOf(path, query);
+    return jsonOf(await this.#inTurn(async () => readResponse(await this.#send(method, url, body, headers))));
   }
 
   /** Sends a request whose response is a stream. Resolves with the response once its headers report success. */
@@ -164,10 +173,16 @@ export class ApiClient {
    * The daemon may have closed a kept connection. A read is then sent again. A write is never repeated, because it may
    * have been carried out, so it is preceded by what reveals a closed connection.
    */
-  async #send(method: string, path: string, body?: unknown, headers: Headers = {}): Promise<IncomingMessage> {
+  async #send(
+    method: string,
+    path: string,
+    body?: unknown,
+    headers: Headers = {},
+    signal?: AbortSignal,
+  ): Promise<IncomingMessage> {
     if (method !== 'GET') await this.#dropClosedConnection();
     const payload = payloadOf(body);
-    const options = { method, path, headers: { ...payload?.headers, ...headers } };
+    const options = { method, path, headers: { ...payload?.headers, ...headers }, signal };
     return new Promise((resolve, reject) => {
       let isAnswered = false;
       const request = this.#request(options, (response) => {
@@ -179,8 +194,8 @@ export class ApiClient {
         resolve(response);
       });
       request.on('error', (error) => {
-        if (method === 'GET' && request.reusedSocket && !isAnswered)
-          resolve(this.#send(method, path, body, headers));
+        if (method === 'GET' && request.reusedSocket && !isAnswered && !signal?.aborted)
+          resolve(this.#send(method, path, body, headers, signal));
         else reject(this.#unreachable(error));
       });
       if (body instanceof Readable) sendStream(body, request, reject);
@@ -289,6 +304,15 @@ function readCertificate(directory: string, name: string): Buffer {
       { cause: error },
     );
   }
+}
+
+async function readResponse(response: IncomingMessage) {
+  return { response, text: await readText(response) };
+}
+
+function jsonOf<T>({ response, text }: { response: IncomingMessage; text: string }): T {
+  if (!isSuccess(response)) throw errorOf(response, text);
+  return (text === '' ? undefined : JSON.parse(text)) as T;
 }
 
 function isSuccess({ statusCode = 0 }: IncomingMessage): boolean {

@@ -1,4 +1,5 @@
 /** Compares what a compose file says with what is stored, and keeps the stored values that a deploy does not change. */
+import { isPinnedFrom } from '../../proto/images/resolution.ts';
 import type { NetworkSpec, Service, ServiceSpec } from '../../proto/objects/objects.ts';
 import { sameValue } from '../../proto/objects/spec-normalization.ts';
 import { fullImageName } from '../../proto/syntax/image-registry.ts';
@@ -13,10 +14,10 @@ export function withStoredValues(spec: ServiceSpec, existing: Service | undefine
   const task = spec.TaskTemplate;
   const kept = existing.Spec.TaskTemplate;
   const requested = task.ContainerSpec.Image;
-  const [keptName = '', digest] = kept.ContainerSpec.Image.split('@');
-  const isSameImage = fullImageName(keptName) === fullImageName(requested);
-  const Image = isSameImage ? kept.ContainerSpec.Image : requested;
-  const Platforms = isSameImage && digest !== undefined ? kept.Placement?.Platforms : undefined;
+  const stored = kept.ContainerSpec.Image;
+  const isSameImage = fullImageName(stored) === fullImageName(requested) || isPinnedFrom(stored, requested);
+  const Image = isSameImage ? stored : requested;
+  const Platforms = isSameImage && stored.includes('@') ? kept.Placement?.Platforms : undefined;
   return {
     ...spec,
     Mode,

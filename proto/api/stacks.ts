@@ -1,7 +1,7 @@
 /** The requests and responses of /stacks and of imports. */
 
 import type { CompiledStack } from '../compose/compose.ts';
-import type { Labels } from '../objects/objects.ts';
+import { type Labels, stackLabel } from '../objects/objects.ts';
 
 export type StackObjectKind = 'service' | 'network' | 'secret' | 'config';
 
@@ -49,6 +49,11 @@ export interface DeployAnswer {
 export interface ObjectName {
   Kind: string;
   Name: string;
+}
+
+/** The value of `filters` with which /services lists those of a stack. */
+export function servicesFilter(stack: string): string {
+  return JSON.stringify({ label: [`${stackLabel}=${stack}`] });
 }
 
 export function deployBody(compiled: CompiledStack, prune: boolean) {

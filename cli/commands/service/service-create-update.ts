@@ -1,10 +1,12 @@
 /** shoal service create and update: turn flags into a spec, send it and wait for the service. */
+
 import { type Command, Option } from 'commander';
+import { resolveImage } from '../../../proto/images/resolution.ts';
 import type { ServiceMode, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { canonicalServiceSpec, sameValue } from '../../../proto/objects/spec-normalization.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import { type Context, collect } from '../../client/command-context.ts';
-import { registryAuthHeaders } from '../../client/registry-auth.ts';
+import { type RegistryAccess, registryAccess } from '../../client/image-look-up.ts';
 import { readEnvFile } from '../../flags/environment.ts';
 import {
   refusedFlags,
@@ -45,7 +47,7 @@ function addSharedFlags(command: Command): Command {
     .option('--log-opt <key=value>', 'logging driver options', collect)
     .option('--cap-add <capability>', 'add Linux capabilities', collect)
     .option('--cap-drop <capability>', 'drop Linux capabilities', collect)
-    .option('--no-resolve-image', 'has no effect: Shoal never changes the name of an image')
+    .option('--no-resolve-image', 'do not query the registry for the digest and platforms of the image')
     .option('--with-registry-auth', 'send registry authentication details from `docker login` to the nodes');
   refuseFlags(command, refusedFlags);
   return waitOptions(command);
@@ -117,14 +119,25 @@ export function addCreate(service: Command, context: Context): void {
     command.option(`${short}--${flag.name} ${flag.argument}`, flag.description, collect);
   }
   addSharedFlags(command).action(async (image: string, args: string[], flags: ServiceFlags) => {
-    const spec = await createSpec(image, args, flags, context.client);
-    const headers = flags.withRegistryAuth ? registryAuthHeaders(process.env, printNote)(image) : {};
+    const given = await createSpec(image, args, flags, context.client);
     const client = context.client();
-    const answer = await client.post<CreateAnswer>('/services/create', spec, {}, headers);
+    const access = registryAccess(client, flags.withRegistryAuth === true, [image], printNote);
+    const spec = await withResolvedImage(given, flags, access);
+    const answer = await client.post<CreateAnswer>('/services/create', spec, {}, access.headersOf(image));
     printWarnings(answer.Warnings);
     print(answer.ID);
     await waitForConvergence(context, answer.ID, flags);
   });
+}
+
+async function withResolvedImage(
+  given: ServiceSpec,
+  flags: ServiceFlags,
+  { lookUp }: RegistryAccess,
+): Promise<ServiceSpec> {
+  const { spec, warnings } = await resolveImage(given, flags.resolveImage === false ? undefined : lookUp);
+  printWarnings(warnings);
+  return spec;
 }
 
 interface CreateAnswer {
@@ -191,12 +204,16 @@ export function addUpdate(service: Command, context: Context): void {
   }
   addSharedFlags(command).action(async (name: string, flags: ServiceFlags) => {
     if (flags.rollback) requireAlone(command, flags);
-    const authHeaderOf = registryAuthHeaders(process.env, printNote);
+    const images = typeof flags.image === 'string' ? [flags.image] : [];
+    const access = registryAccess(context.client(), flags.withRegistryAuth === true, images, printNote);
     const changed = await changeService(context, name, {
-      change: (spec) => updateSpec(spec, flags, context.client),
+      change: async (before) => {
+        const spec = await updateSpec(before, flags, context.client);
+        return images.length > 0 ? withResolvedImage(spec, flags, access) : spec;
+      },
       isDryRun: flags.dryRun === true,
       query: flags.rollback ? { rollback: 'previous' } : {},
-      headers: (spec) => (flags.withRegistryAuth ? authHeaderOf(spec.TaskTemplate.ContainerSpec.Image) : {}),
+      headers: (spec) => access.headersOf(spec.TaskTemplate.ContainerSpec.Image),
     });
     if (flags.dryRun) return;
     print(name);

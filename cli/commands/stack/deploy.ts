@@ -1,10 +1,12 @@
 /** Plans and deploys a compiled stack, and prints what changes. */
+
 import type { Plan } from '../../../proto/api/services.ts';
-import { type DeployAnswer, deployBody, type ObjectName } from '../../../proto/api/stacks.ts';
+import { type DeployAnswer, deployBody, type ObjectName, servicesFilter } from '../../../proto/api/stacks.ts';
 import type { CompiledStack } from '../../../proto/compose/compose.ts';
-import { type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
+import { imageOf, type ResolveImage, resolveStackImages } from '../../../proto/images/resolution.ts';
+import { type Service, stackLabel } from '../../../proto/objects/objects.ts';
 import type { Context } from '../../client/command-context.ts';
-import { registryAuthHeaders } from '../../client/registry-auth.ts';
+import { registryAccess } from '../../client/image-look-up.ts';
 import { print, printExact, printNote } from '../../output/output.ts';
 import { printServices } from '../../output/plan-summary.ts';
 import { fetchServices } from '../service/service.ts';
@@ -13,6 +15,8 @@ import { printWarnings, type WaitFlags, waitForConvergence } from '../service/se
 interface RequestFlags {
   readonly prune?: boolean;
   readonly withRegistryAuth?: boolean;
+  /** Default: always. */
+  readonly resolveImage?: ResolveImage;
 }
 
 export type DeployFlags = RequestFlags & WaitFlags & { readonly planVersion?: string };
@@ -28,9 +32,10 @@ export async function deployStack(
   compiled: CompiledStack,
   flags: DeployFlags,
 ): Promise<void> {
+  const body = await requestOf(context, name, compiled, flags);
   const done = await context
     .client()
-    .put<DeployAnswer>(stackPath(name), requestOf(compiled, flags), { planVersion: flags.planVersion });
+    .put<DeployAnswer>(stackPath(name), body, { planVersion: flags.planVersion });
   printWarnings(done.Warnings);
   report(done);
   await waitForStack(context, name, done, flags);
@@ -44,9 +49,8 @@ export async function printPlan(
   flags: PlanFlags,
   command = 'stack deploy',
 ): Promise<void> {
-  const plan = await context
-    .client()
-    .post<DeployAnswer & Plan>(`${stackPath(name)}/plan`, requestOf(compiled, flags));
+  const body = await requestOf(context, name, compiled, flags);
+  const plan = await context.client().post<DeployAnswer & Plan>(`${stackPath(name)}/plan`, body);
   if (flags.format === 'json') return printExact(JSON.stringify(plan, undefined, 2));
   printWarnings(plan.Warnings);
   const others = (names: readonly ObjectName[]) => names.filter((one) => one.Kind !== 'service');
@@ -57,20 +61,29 @@ export async function printPlan(
   print(`Nothing was changed. To apply exactly this plan: ${command} --plan-version ${plan.Version}`);
 }
 
-function requestOf(compiled: CompiledStack, flags: RequestFlags) {
-  const credentials = flags.withRegistryAuth ? { Credentials: credentialsOf(compiled.services) } : {};
-  return { ...deployBody(compiled, flags.prune ?? false), ...credentials };
-}
-
-/** Service → the credentials of its image's registry, as the API's header carries them. */
-function credentialsOf(services: readonly ServiceSpec[]): Record<string, string> {
-  const authHeaderOf = registryAuthHeaders(process.env, printNote);
-  return Object.fromEntries(
-    services.flatMap(({ Name, TaskTemplate }) => {
-      const header = authHeaderOf(TaskTemplate.ContainerSpec.Image)['X-Registry-Auth'];
-      return header === undefined ? [] : [[Name, header]];
-    }),
+async function requestOf(context: Context, name: string, compiled: CompiledStack, flags: RequestFlags) {
+  const client = context.client();
+  const { lookUp, headersOf } = registryAccess(
+    client,
+    flags.withRegistryAuth === true,
+    compiled.services.map(imageOf),
+    printNote,
   );
+  const { resolveImage = 'always', prune = false } = flags;
+  const deployed = await client.get<Service[]>('/services', { filters: servicesFilter(name) });
+  const { specs, warnings } = await resolveStackImages(
+    compiled.services,
+    deployed.map(({ Spec }) => Spec),
+    resolveImage,
+    lookUp,
+  );
+  printWarnings(warnings);
+  const credentials = specs.flatMap((spec) => {
+    const header = headersOf(imageOf(spec))['X-Registry-Auth'];
+    return header === undefined ? [] : [[spec.Name, header]];
+  });
+  const body = deployBody({ ...compiled, services: specs }, prune);
+  return flags.withRegistryAuth ? { ...body, Credentials: Object.fromEntries(credentials) } : body;
 }
 
 export async function waitForStack(

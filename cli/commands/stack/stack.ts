@@ -2,6 +2,7 @@
 
 import { type Command, Option } from 'commander';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
+import { resolveChoices } from '../../../proto/images/resolution.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { type Context, collect, forEach, listOptions } from '../../client/command-context.ts';
@@ -104,6 +105,13 @@ async function requireStack(context: Context, name: string): Promise<void> {
   await context.client().get(stackPath(name));
 }
 
+function registryOptions(command: Command): Command {
+  const description = 'query the registry for the digest and platforms of each image';
+  return command
+    .option('--with-registry-auth', 'send registry authentication details to the nodes')
+    .addOption(new Option('--resolve-image <when>', description).choices(resolveChoices).default('always'));
+}
+
 function addDeploy(stack: Command, context: Context): void {
   const command = stack
     .command('deploy')
@@ -111,14 +119,10 @@ function addDeploy(stack: Command, context: Context): void {
     .description('deploy a new stack or update an existing stack atomically')
     .argument('<stack>')
     .option('--prune', 'prune services that are no longer referenced')
-    .option('--plan-version <version>', 'deploy only if `stack plan` still gives this version')
-    .option('--with-registry-auth', 'send registry authentication details to the nodes')
-    .addOption(
-      // The nodes resolve an image when they pull it.
-      new Option('--resolve-image <when>').choices(['always', 'changed', 'never']).hideHelp(),
-    );
-  waitOptions(composeOptions(command)).action(async (name: string, flags: ComposeFlags & DeployFlags) =>
-    deployStack(context, name, await compileStack(name, flags), flags),
+    .option('--plan-version <version>', 'deploy only if `stack plan` still gives this version');
+  waitOptions(composeOptions(registryOptions(command))).action(
+    async (name: string, flags: ComposeFlags & DeployFlags) =>
+      deployStack(context, name, await compileStack(name, flags), flags),
   );
 }
 
@@ -143,7 +147,7 @@ function addPlan(stack: Command, context: Context): void {
     .description('show what a deploy would change, without applying it')
     .argument('<stack>')
     .option('--prune', 'include the services that deploy --prune would remove');
-  composeOptions(command)
+  composeOptions(registryOptions(command))
     .option('--format <format>', 'output format: json')
     .action(async (name: string, flags: ComposeFlags & PlanFlags) =>
       printPlan(context, name, await compileStack(name, flags), flags),

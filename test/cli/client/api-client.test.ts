@@ -46,6 +46,16 @@ for (const way of ['a local socket', 'ssh', 'ssh with the relay of 0.2.0']) {
       rmSync(folder, { recursive: true });
     });
 
+    it('gives up a request at its time limit, and goes on with the next one', async () => {
+      await client.get('/a');
+      await assert.rejects(client.getWithin(100, '/stream', {}), { code: 'timeout' });
+      assert.deepEqual(await client.getWithin(50_000, '/b', {}), {});
+      assert.deepEqual(
+        requests.filter((one) => one !== 'GET /stream'),
+        ['GET /a', 'GET /b'],
+      );
+    });
+
     it('is kept, and is replaced when the daemon has closed it', async () => {
       await client.get('/a');
       await client.post('/b', {});

@@ -1,11 +1,13 @@
 /** Scale, update, restart and roll back. */
+
 import { useState } from 'preact/hooks';
 import type { ServiceRow } from '../../../../proto/api/overview.ts';
 import type { HistoryEntry, Plan } from '../../../../proto/api/services.ts';
+import { resolveImage, withoutDigest } from '../../../../proto/images/resolution.ts';
 import type { Service } from '../../../../proto/objects/objects.ts';
-import { call } from '../data/api.ts';
+import { call, lookUpImage } from '../data/api.ts';
 import { isJob } from '../data/health.ts';
-import { Field, TextArea } from '../parts/elements.tsx';
+import { Checkbox, Field, TextArea } from '../parts/elements.tsx';
 import { Action, Dialog } from './dialog.tsx';
 import { environmentEdit, environmentText } from './environment-edit.ts';
 import { PlanView } from './plan-view.tsx';
@@ -80,23 +82,34 @@ function Restart(service: ServiceRow) {
 }
 
 function Update({ ID, Spec: { Name, TaskTemplate } }: Service) {
-  const { Image, Env = [] } = TaskTemplate.ContainerSpec;
-  const [imageText, setImage] = useState(Image);
+  const { Env = [] } = TaskTemplate.ContainerSpec;
+  // A digest that stayed behind a changed tag would still decide what runs.
+  const shown = withoutDigest(TaskTemplate.ContainerSpec.Image);
+  const [imageText, setImage] = useState(shown);
+  const [isRefreshed, setRefreshed] = useState(false);
   const [variables, setVariables] = useState(environmentText(Env));
   const image = imageText.trim();
+  const setsImage = isRefreshed || image !== shown;
   const edit = environmentEdit(Env, variables);
-  const flags = [...(image === Image ? [] : ['--image', image]), ...edit.flags];
+  const flags = [...(setsImage ? ['--image', image] : []), ...edit.flags];
   const run = async () => {
     if (flags.length === 0) throw new Error('Change the image or a variable first.');
-    const warnings = await changeSpec<Service>(`/services/${ID}`, ({ TaskTemplate: { ContainerSpec } }) => {
-      if (image !== Image) ContainerSpec.Image = image;
+    let ofImage: string[] = [];
+    const warnings = await changeSpec<Service>(`/services/${ID}`, async (spec) => {
+      const { ContainerSpec } = spec.TaskTemplate;
       if (edit.flags.length > 0) ContainerSpec.Env = edit.apply(ContainerSpec.Env ?? []);
+      if (!setsImage) return;
+      ContainerSpec.Image = image;
+      const resolved = await resolveImage(spec, lookUpImage);
+      spec.TaskTemplate = resolved.spec.TaskTemplate;
+      ofImage = resolved.warnings;
     });
-    return `${Name} is updating. ${warnings}`;
+    return [`${Name} is updating.`, ...ofImage, warnings].join(' ');
   };
   return (
     <Dialog title={`Update ${Name}`} verb="Update" command={['service', 'update', ...flags, Name]} run={run}>
       <Field label="Image" value={imageText} onInput={setImage} />
+      <Checkbox label="Deploy what this tag names now" value={isRefreshed} onInput={setRefreshed} />
       <TextArea
         label="Environment (NAME=VALUE on each line)"
         rows={6}

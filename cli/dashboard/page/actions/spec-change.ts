@@ -6,13 +6,13 @@ import { call } from '../data/api.ts';
 /** Resolves with the daemon's warnings. The managers write to the same objects, so conflicts are retried. */
 export function changeSpec<T extends Service | ClusterNode>(
   path: string,
-  change: (spec: T['Spec']) => void,
+  change: (spec: T['Spec']) => void | Promise<void>,
   verb = 'update',
   query = {},
 ): Promise<string> {
   return retryOnConflict(async () => {
     const { Spec, Version } = await call<T>('GET', path);
-    change(Spec);
+    await change(Spec);
     const search = new URLSearchParams({ ...query, version: String(Version.Index) });
     const answer = await call<{ Warnings?: string[] } | undefined>('POST', `${path}/${verb}?${search}`, Spec);
     return answer?.Warnings?.join('\n') ?? '';

@@ -1,10 +1,13 @@
 /** Deploys a stack in two steps: its plan, then exactly that plan. */
+
 import { useState } from 'preact/hooks';
 import type { Plan } from '../../../../proto/api/services.ts';
-import { type DeployAnswer, deployBody } from '../../../../proto/api/stacks.ts';
+import { type DeployAnswer, deployBody, servicesFilter } from '../../../../proto/api/stacks.ts';
+import { resolveStackImages } from '../../../../proto/images/resolution.ts';
+import type { Service } from '../../../../proto/objects/objects.ts';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
 import { decodeTextFile } from '../../../../proto/syntax/text-file.ts';
-import { call } from '../data/api.ts';
+import { call, lookUpImage } from '../data/api.ts';
 import { href } from '../data/route.ts';
 import { Checkbox, Field, Problem, TextArea } from '../parts/elements.tsx';
 import { Action, Dialog } from './dialog.tsx';
@@ -19,6 +22,18 @@ export function DeployAction({ stack }: { stack?: string }) {
     return <Deploy stack={stack ?? ''} source={stored.Source ?? ''} />;
   };
   return <Action label={stack ? 'Edit and deploy' : 'Deploy a stack'} isPrimary opens={opens} />;
+}
+
+async function planOf(name: string, text: string, variables: string[], files: File[], prune: boolean) {
+  const { compile } = await import('./compose-compiler.ts');
+  const compiled = await compile(name, text, variables, files);
+  const query = new URLSearchParams({ filters: servicesFilter(name) });
+  const deployed = (await call<Service[]>('GET', `/services?${query}`)).map(({ Spec }) => Spec);
+  const { specs, warnings } = await resolveStackImages(compiled.services, deployed, 'always', lookUpImage);
+  const body = deployBody({ ...compiled, services: specs }, prune);
+  const plan = await call<Plan & DeployAnswer>('POST', `/stacks/${name}/plan`, body);
+  const Warnings = [...compiled.warnings, ...warnings, ...(plan.Warnings ?? [])];
+  return { body, plan: { ...plan, Warnings } };
 }
 
 function Deploy({ stack, source }: { stack: string; source: string }) {
@@ -43,11 +58,7 @@ function Deploy({ stack, source }: { stack: string; source: string }) {
       location.hash = href('stacks', planned.name);
       return `${planned.name} is deployed.`;
     }
-    const { compile } = await import('./compose-compiler.ts');
-    const compiled = await compile(name, text, linesOf(variables), files);
-    const body = deployBody(compiled, prune);
-    const plan = await call<Plan & DeployAnswer>('POST', `/stacks/${name}/plan`, body);
-    setPlanned({ name, body, plan: { ...plan, Warnings: [...compiled.warnings, ...(plan.Warnings ?? [])] } });
+    setPlanned({ name, ...(await planOf(name, text, linesOf(variables), files, prune)) });
     return undefined;
   };
   const verb = planned ? ['deploy', '--plan-version', planned.plan.Version] : ['plan'];

@@ -3,6 +3,7 @@
 import { effect, signal, untracked } from '@preact/signals';
 import { useEffect, useState } from 'preact/hooks';
 import { errorCodeHeader, errorOfResponse } from '../../../../proto/api/http-errors.ts';
+import { type LookUp, lookUpTimeoutMs } from '../../../../proto/images/resolution.ts';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
 import { delay } from './clock.ts';
 
@@ -25,6 +26,15 @@ export async function call<T>(method: string, path: string, body?: unknown): Pro
   const text = await (await open(path, { method, ...content })).text();
   return text === '' ? (undefined as T) : JSON.parse(text);
 }
+
+/** The page has no logins, so it finds the digests of public images only. */
+export const lookUpImage: LookUp = async (path) => {
+  const signal = AbortSignal.timeout(lookUpTimeoutMs);
+  const response = await open(path, { signal }).catch((error) => {
+    throw signal.aborted ? new Error(`no answer within ${lookUpTimeoutMs / 1000} s`) : error;
+  });
+  return response.json();
+};
 
 export async function* chunksOf(response: Response): AsyncGenerator<Uint8Array> {
   const reader = response.body!.getReader();
