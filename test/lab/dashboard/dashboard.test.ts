@@ -1,4 +1,5 @@
 /** Each action of the dashboard in a browser, and its effect on real containers. The tests build on each other. */
+
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -16,6 +17,7 @@ import {
 } from '../../cli/dashboard/browser.ts';
 import { clientOf, formCluster, nodesSeenBy, runningTasks, tasksOf } from '../cluster.ts';
 import { Lab, labMissing, repositoryRoot, waitFor } from '../lab.ts';
+import { digests, registry, startRegistry } from '../maintenance/registry.ts';
 
 const boundMs = 90_000;
 
@@ -30,6 +32,7 @@ describe('lab: the dashboard', () => {
     if (labMissing() || browserMissing()) return this.skip();
     lab = await Lab.up(3, 'shoal-page');
     await formCluster(lab, 3);
+    await startRegistry(lab.host(2));
     // A follower, which has to ask the leader for the usage.
     dashboard = await startDashboard(`unix://${lab.host(2).shoalSocket}`);
     browser = await launchBrowser();
@@ -256,6 +259,28 @@ describe('lab: the dashboard', () => {
     await press('Roll back to 1');
     await confirm('shoal service rollback --to 1 shop_web');
     await settled(2);
+  });
+
+  it('resolves tags to digests when it deploys and updates', async () => {
+    const image = `${registry}/app`;
+    const stored = () =>
+      shoal('service', 'inspect', '-f', '{{.Spec.TaskTemplate.ContainerSpec.Image}}', 'tags_app');
+    await show(page, 'stacks');
+    await press('Deploy a stack');
+    await page.getByLabel('Stack name').fill('tags');
+    await page
+      .getByLabel('Compose file')
+      .fill(`services: {app: {image: "${image}:1", deploy: {replicas: 0}}}`);
+    await press('Show plan');
+    await confirm(/--plan-version/);
+    assert.equal(await stored(), `${image}:1@${digests[0]}`);
+
+    await shoal('service', 'update', '-d', '--image', `${image}:2@${digests[0]}`, 'tags_app');
+    await show(page, 'services/tags_app');
+    await press('Update');
+    await page.getByLabel('Deploy what this tag names now').check();
+    await confirm(`shoal service update --image ${image}:2 tags_app`);
+    assert.equal(await stored(), `${image}:2@${digests[1]}`);
   });
 
   it('drains a node and activates it again', async () => {
