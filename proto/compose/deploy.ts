@@ -86,10 +86,13 @@ export function restartOf(scope: Scope, path: Path, service: ComposeService): Re
     );
     return undefined;
   }
-  const effect =
-    name === 'no' ? 'has no effect on a service, which is restarted' : 'is read as a restart policy';
-  scope.warn([...path, 'restart'], `${effect}; write deploy.restart_policy instead`);
-  if (name === 'no') return undefined;
+  if (name === 'no') {
+    scope.warn(
+      [...path, 'restart'],
+      'ignored: tasks are restarted anyway; set deploy.restart_policy.condition to none, or use `shoal compose up`',
+    );
+    return undefined;
+  }
   if (name !== 'on-failure') return { Condition: 'any' };
   return present<RestartPolicy>({
     Condition: 'on-failure',

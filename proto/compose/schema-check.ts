@@ -1,6 +1,6 @@
 /** Checks a compose file against its schema, and reports errors with their lines. */
 import type { z } from 'zod';
-import { type ComposeFile, composeFile, knownKeys, refusedServiceKeys, refusedTopKeys } from './schema.ts';
+import { type ComposeFile, composeFile, knownKeys, projectKeys, refusedServiceKeys, refusedTopKeys } from './schema.ts';
 import { type Path, type Place, type Problems, placeIn, type Tree, toPlain, treeAt } from './yaml-tree.ts';
 
 /** The parsed file; undefined when it does not match the schema, after errors were reported. */
@@ -88,7 +88,8 @@ function unknownKey(path: Path, key: string): string {
   const isService = path[0] === 'services' && path.length === 2;
   const refused = isService ? refusedServiceKeys : path.length === 0 ? refusedTopKeys : {};
   const replacement = Object.hasOwn(refused, key) ? refused[key] : undefined;
-  if (replacement !== undefined) return `is not supported in a stack: ${replacement}`;
+  const otherwise = projectKeys.has(key) ? ', or use `shoal compose up`' : '';
+  if (replacement !== undefined) return `is not supported in a stack: ${replacement}${otherwise}`;
   const suggested = suggestion(path, key, isService);
   return suggested === undefined ? 'unknown key' : `unknown key (did you mean ${suggested}?)`;
 }

@@ -271,6 +271,12 @@ export const refusedServiceKeys: Readonly<Record<string, string>> = {
   volumes_from: 'define a volume under the top-level volumes and mount it in both services',
 };
 
+/** Those of the refused keys that `shoal compose up` obeys. */
+export const projectKeys: ReadonlySet<string> = new Set([
+  ...['cpu_period', 'cpu_quota', 'cpus', 'dns_opt', 'extends', 'group_add', 'include', 'label_file'],
+  ...['mem_limit', 'mem_reservation', 'memswap_limit', 'pids_limit', 'platform', 'profiles', 'scale'],
+]);
+
 /** Keys of the top level that docker compose has and stacks do not. */
 export const refusedTopKeys: Readonly<Record<string, string>> = {
   include: 'name each file with -c',

@@ -25,6 +25,8 @@ import type { Path } from './yaml-tree.ts';
 /** Docker's label with the image in the stack's file. */
 const imageLabel = 'com.docker.stack.image';
 
+type IgnoredKey = (typeof ignoredServiceKeys)[number];
+
 const engineNetworks = new Set(['host', 'none', 'bridge', 'default']);
 
 /** The spec of service `key`. It refers to networks, secrets and configs by name. */
@@ -33,7 +35,8 @@ export function serviceSpecOf(scope: Scope, key: string, service: ComposeService
   const deployPath = [...path, 'deploy'];
   const { deploy } = service;
   for (const ignored of ignoredServiceKeys) {
-    if (service[ignored] !== undefined) scope.warn([...path, ignored], ignoredMessage(ignored));
+    if (service[ignored] === undefined || worksAnyway(ignored, key, service)) continue;
+    scope.warn([...path, ignored], ignoredMessage(ignored, key, service));
   }
   if (!service.image) scope.error(path, `no image: a stack does not build images, so set ${key}.image`);
   const task = present<TaskSpec>({
@@ -88,6 +91,12 @@ function dependencyLabel(scope: Scope, path: Path, service: ComposeService): Rec
         `ignored: a service is not restarted because ${name} was; it has to reconnect itself`,
       );
     }
+    if (known === 'service_completed_successfully' && isRepeated(scope.file.services?.[name])) {
+      scope.warn(
+        [...at, name],
+        `${name} starts again each time it has completed: set its deploy.mode to replicated-job, or use \`shoal compose up\`, which runs it once`,
+      );
+    }
     const isDefined = scope.file.services?.[name] !== undefined;
     if (!isDefined && required !== false) {
       scope.warn(at, `ignored: this stack has no service ${JSON.stringify(name)}, so nothing waits for it`);
@@ -97,14 +106,33 @@ function dependencyLabel(scope: Scope, path: Path, service: ComposeService): Rec
   return dependencies.length === 0 ? {} : { [label]: formatDependencies(dependencies) };
 }
 
-function ignoredMessage(key: (typeof ignoredServiceKeys)[number]): string {
+/** Whether a service's tasks are restarted after they have succeeded. */
+function isRepeated(service: ComposeService | undefined): boolean {
+  if (!service || service.deploy?.mode?.endsWith('-job')) return false;
+  const policy = service.deploy?.restart_policy;
+  return policy ? (policy.condition ?? 'any') === 'any' : !service.restart?.startsWith('on-failure');
+}
+
+/** Services reach each other on every port, and by their own names. */
+function worksAnyway(key: IgnoredKey, name: string, service: ComposeService): boolean {
+  return key === 'expose' || (key === 'container_name' && service.container_name === name);
+}
+
+function networkModeMessage(mode: unknown): string {
+  const consequence = "ignored: the service is on the stack's networks and reaches other hosts through them";
+  return ['host', 'none', 'bridge'].includes(String(mode))
+    ? `${consequence}; use \`shoal compose up\`, or join an external network with name: ${mode}`
+    : `${consequence}; tasks can't share a network stack, also not with \`shoal compose up\`, so run both programs in one container`;
+}
+
+function ignoredMessage(key: IgnoredKey, name: string, service: ComposeService): string {
   switch (key) {
     case 'container_name':
-      return 'ignored: setting the container name is not supported, a service may have many containers';
-    case 'expose':
-      return "ignored: services on the same network can access each other's containers on any port";
+      return `ignored: other services find this one as ${name}, not by its container name; add an alias under networks, or use \`shoal compose up\``;
+    case 'links':
+      return 'ignored: services are not found by the aliases of links, and do not wait for each other; set aliases under networks and depends_on, or use `shoal compose up`';
     case 'network_mode':
-      return "ignored: not supported for services; to join an engine's own network, define it under the top-level networks as external, with name: host";
+      return networkModeMessage(service.network_mode);
     case 'build':
       return 'ignored: a stack does not build; push the image first';
     default:

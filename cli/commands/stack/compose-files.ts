@@ -1,16 +1,19 @@
 /** Reads and compiles the compose files that the flags of `shoal stack` name. */
 import { existsSync, readFileSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { CompiledStack } from '../../../proto/compose/compose.ts';
+import { unreadVariables, withDotEnv } from '../../../proto/compose/project/dot-env.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { collect } from '../../client/command-context.ts';
 import { readTextFile } from '../../client/text-files.ts';
+import { printNote } from '../../output/output.ts';
 import { UsageError } from '../../usage-error.ts';
 import { printWarnings } from '../service/service-edit.ts';
 
 export interface ComposeFlags {
   readonly composeFile?: string[];
+  readonly envFile?: string[];
 }
 
 /** Loaded on demand: the YAML parser and the schema take longer to load than the rest of the program. */
@@ -23,22 +26,43 @@ export function composeOptions(command: Command): Command {
     '-c, --compose-file <path>',
     'path to a compose file, or - for standard input; repeat to merge files',
     collect,
-  );
+  ).option('--env-file <path>', 'read the variables of the compose files from a file such as .env; may be repeated', collect);
 }
 
+/** Warns when a `.env` file that is not read would change the result. */
 export function composeInput(flags: ComposeFlags) {
   // Docker's own clients take a list with commas as well.
   const paths = (flags.composeFile ?? []).flatMap((path) => (existsSync(path) ? [path] : path.split(',')));
   if (paths.length === 0) throw new UsageError('specify the compose file with -c/--compose-file');
-  return {
-    files: paths.map((path) => ({
-      path: path === '-' ? 'stdin' : path,
-      content: readTextFile(path, 'the compose file'),
-    })),
-    folder: paths[0] === '-' ? process.cwd() : dirname(resolve(paths[0]!)),
-    environment: definedOnly(process.env),
-    readFile: (path: string) => (existsSync(resolve(path)) ? readFileSync(resolve(path)) : undefined),
-  };
+  const files = paths.map((path) => ({
+    path: path === '-' ? 'stdin' : path,
+    content: readTextFile(path, 'the compose file'),
+  }));
+  const folder = paths[0] === '-' ? process.cwd() : dirname(resolve(paths[0]!));
+  const envFiles = (flags.envFile ?? []).map((path) => ({ path, content: readTextFile(path, 'the env file') }));
+  const environment = withDotEnv(definedOnly(process.env), envFiles);
+  if (envFiles.length === 0) warnOfDotEnv(join(folder, '.env'), files.map(({ content }) => content), environment);
+  return { files, folder, environment, readFile };
+}
+
+/** Reads a file to which a compose file refers. */
+export function readFile(path: string): Buffer | undefined {
+  return existsSync(resolve(path)) ? readFileSync(resolve(path)) : undefined;
+}
+
+function warnOfDotEnv(path: string, composeTexts: readonly string[], shell: Readonly<Record<string, string>>): void {
+  let dotEnv: string;
+  try {
+    dotEnv = readFileSync(path, 'utf8');
+  } catch {
+    // A file that nobody has asked for must not stop the deploy.
+    return;
+  }
+  const names = unreadVariables(dotEnv, composeTexts, shell);
+  if (names.length === 0) return;
+  printNote(
+    `${path} is not read, so its values of ${names.join(', ')} are not used: add --env-file ${path}, or use \`shoal compose up\``,
+  );
 }
 
 function definedOnly(environment: NodeJS.ProcessEnv): Record<string, string> {

@@ -212,7 +212,7 @@ describe('compose: refusals that say what to write', () => {
     ],
     [
       ['platform: linux/amd64'],
-      'compose.yml:4: services.web.platform: is not supported in a stack: set deploy.placement.constraints, such as node.platform.arch == x86_64',
+      'compose.yml:4: services.web.platform: is not supported in a stack: set deploy.placement.constraints, such as node.platform.arch == x86_64, or use `shoal compose up`',
     ],
   ];
   for (const [lines, message] of refused) {
@@ -241,7 +241,7 @@ describe('compose: refusals that say what to write', () => {
 
   it('include at the top level', () => {
     const [message] = complaints(() => compile(`${web()}\ninclude: [other.yml]`));
-    assert.equal(message, 'compose.yml:4: include: is not supported in a stack: name each file with -c');
+    assert.equal(message, 'compose.yml:4: include: is not supported in a stack: name each file with -c, or use `shoal compose up`');
   });
 
   it('a network with a driver of a single engine', () => {

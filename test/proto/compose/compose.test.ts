@@ -114,8 +114,7 @@ describe('compose: files', () => {
     const expected = [
       'compose.yml:8: services.web.user: the WHO variable is not set: defaulting to a blank string',
       'compose.yml:4: services.web.build: ignored: a stack does not build; push the image first',
-      'compose.yml:5: services.web.container_name: ignored: setting the container name is not supported, a service may have many containers',
-      'compose.yml:6: services.web.restart: is read as a restart policy; write deploy.restart_policy instead',
+      'compose.yml:5: services.web.container_name: ignored: other services find this one as web, not by its container name; add an alias under networks, or use `shoal compose up`',
       "compose.yml:7: services.web.ports[0]: ignoring IP-address (127.0.0.1:80:80) service will listen on '0.0.0.0'",
       'compose.yml:9: networks.idle: not created: no service uses it',
     ];
@@ -140,7 +139,7 @@ describe('compose: errors have their line', () => {
     [
       web('mem_limit: 1g'),
       [
-        'compose.yml:4: services.web.mem_limit: is not supported in a stack: set deploy.resources.limits.memory',
+        'compose.yml:4: services.web.mem_limit: is not supported in a stack: set deploy.resources.limits.memory, or use `shoal compose up`',
       ],
     ],
     [web('frobnicate: 1'), ['compose.yml:4: services.web.frobnicate: unknown key']],

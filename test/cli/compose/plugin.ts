@@ -1,0 +1,15 @@
+/** The Compose plugin that deploy/setup.sh unpacks. SHOAL_COMPOSE_BIN names a folder with another `docker-compose`. */
+import { existsSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+
+// This file runs from dist/test/cli/compose.
+export const composeFolder =
+  process.env.SHOAL_COMPOSE_BIN ?? resolve(import.meta.dirname, '../../../../deploy/engine/compose/usr/bin');
+export const composeProgram = join(composeFolder, 'docker-compose');
+
+/** Skips the tests of a `describe` on a machine without the plugin. */
+export function needsCompose(): void {
+  before(function () {
+    if (!existsSync(composeProgram)) this.skip();
+  });
+}
