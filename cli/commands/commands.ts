@@ -15,6 +15,7 @@ import { UsageError } from '../usage-error.ts';
 import { addAudit } from './access/audit.ts';
 import { addUserCommands } from './access/user.ts';
 import { addBackupCommands } from './backup.ts';
+import { addComposeCommands } from './compose/compose.ts';
 import { addDockerHints } from './docker-command-hints.ts';
 import { addDoctor } from './doctor.ts';
 import { addNetworkCommands } from './network.ts';
@@ -51,6 +52,7 @@ export function makeProgram(): Command {
   addServiceCommands(program, context);
   addTaskCommands(program, context);
   addStackCommands(program, context);
+  addComposeCommands(program, context);
   addSecretConfigCommands(program, context, 'secret');
   addSecretConfigCommands(program, context, 'config');
   addNetworkCommands(program, context);

@@ -93,6 +93,8 @@ function operandAt(command: Command, position: number): Completion {
   if (argument.argChoices) return { kind: 'words', words: argument.argChoices };
   if (argument.name() === 'role') return { kind: 'words', words: ['worker', 'manager'] };
   const noun = command.parent?.name() ?? '';
+  // The services of a project have other names than in the cluster.
+  if (noun === 'compose') return none;
   const isNew = command.name() === 'create';
   const kind = kindOfArgument[argument.name()] ?? (argument.name() === 'name' ? kindOfNoun[noun] : undefined);
   return kind && !isNew ? { kind: 'names', of: kind } : none;

@@ -107,7 +107,23 @@ function variablesReader(
 /** Compiles the specs of stack `stackName`. Throws ShoalError 'invalid-argument' as parseCompose does. */
 export function compileCompose(input: ComposeInput, stackName: string): CompiledStack {
   checkStackName(stackName);
-  const parsed = parseCompose(input);
+  return compileParsed(parseCompose(input), input, stackName);
+}
+
+/** As compileCompose, for a stack file in canonical form whose paths are absolute. It adds to `problems`. */
+export function compileTree(
+  tree: Tree,
+  input: Pick<ComposeInput, 'environment' | 'readFile'>,
+  stackName: string,
+  problems: ProblemList,
+): CompiledStack {
+  checkStackName(stackName);
+  const file = checkSchema(tree, problems);
+  throwErrors(problems);
+  return compileParsed({ file: file!, tree, problems }, { ...input, files: [], folder: '/' }, stackName);
+}
+
+function compileParsed(parsed: ParsedCompose, input: ComposeInput, stackName: string): CompiledStack {
   const scope = new Scope({ ...input, stackName, resolve: (name) => resolvePath(input, name) }, parsed);
   const entries = Object.entries(parsed.file.services ?? {});
   if (entries.length === 0) scope.error(['services'], 'no services: a stack needs at least one');

@@ -1,6 +1,13 @@
 /** Checks a compose file against its schema, and reports errors with their lines. */
 import type { z } from 'zod';
-import { type ComposeFile, composeFile, knownKeys, projectKeys, refusedServiceKeys, refusedTopKeys } from './schema.ts';
+import {
+  type ComposeFile,
+  composeFile,
+  knownKeys,
+  projectKeys,
+  refusedServiceKeys,
+  refusedTopKeys,
+} from './schema.ts';
 import { type Path, type Place, type Problems, placeIn, type Tree, toPlain, treeAt } from './yaml-tree.ts';
 
 /** The parsed file; undefined when it does not match the schema, after errors were reported. */

@@ -2,7 +2,15 @@
 import { stackLabel } from '../objects/objects.ts';
 import { isShoalError, messageOf } from '../runtime/errors.ts';
 import type { ComposeFile } from './schema.ts';
-import { formatPath, type Path, type Place, type Problems, placeIn, type Tree } from './yaml-tree.ts';
+import {
+  formatPath,
+  nowhere,
+  type Path,
+  type Place,
+  type Problems,
+  placeIn,
+  type Tree,
+} from './yaml-tree.ts';
 
 /**
  * Reads a file to which a compose file refers; undefined when it does not exist. The path is absolute when the
@@ -33,8 +41,13 @@ export class ProblemList implements Problems {
 }
 
 function formatProblem(place: Place, path: Path, message: string): string {
-  const where = formatPath(path);
-  return `${place.file}:${place.line}: ${where === '' ? '' : `${where}: `}${message}`;
+  return [formatPlace(place, path), message].filter(Boolean).join(': ');
+}
+
+function formatPlace(place: Place, path: Path): string {
+  return [place === nowhere ? '' : `${place.file}:${place.line}`, formatPath(path)]
+    .filter(Boolean)
+    .join(': ');
 }
 
 export class Scope {
@@ -83,8 +96,7 @@ export class Scope {
 
   /** Stores the position of an object. */
   remember(kind: string, name: string, path: Path): void {
-    const place = placeIn(this.#tree, path);
-    this.places.set(`${kind} ${name}`, `${place.file}:${place.line}: ${formatPath(path)}`);
+    this.places.set(`${kind} ${name}`, formatPlace(placeIn(this.#tree, path), path));
   }
 
   /** What `read` returns; undefined, with an error reported at `path`, when it throws 'invalid-argument'. */

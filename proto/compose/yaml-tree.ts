@@ -26,6 +26,9 @@ export interface Place {
   readonly line: number;
 }
 
+/** The position of values that another program has read from the user's files. */
+export const nowhere: Place = { file: '', line: 0 };
+
 export type Tree =
   | { readonly kind: 'map'; readonly at: Place; readonly entries: ReadonlyMap<string, Entry> }
   | { readonly kind: 'list'; readonly at: Place; readonly items: readonly Tree[] }

@@ -86,7 +86,7 @@ interface Message {
 }
 
 /** Writes lines with their prefixes. The parts of a line are joined, unless another task's line comes between. */
-class LineWriter {
+export class LineWriter {
   readonly #target: NodeJS.WritableStream;
   /** The task whose line has no line break yet. */
   #unfinished: string | undefined;
@@ -131,7 +131,7 @@ async function findLogs(name: string, context: Context): Promise<LogSource> {
   }
 }
 
-function checkTail(tail: string | undefined): void {
+export function checkTail(tail: string | undefined): void {
   if (tail === undefined || tail === 'all' || /^\d+$/.test(tail)) return;
   throw new UsageError(`--tail "${tail}" is neither a number of lines nor all`);
 }
@@ -167,7 +167,7 @@ async function prefixer(flags: LogFlags, context: Context): Promise<(data: Buffe
   };
 }
 
-const swarmDetail = 'com.docker.swarm.';
+export const swarmDetail = 'com.docker.swarm.';
 
 interface ReadLine {
   /** With a space after it, or empty. */
@@ -177,7 +177,7 @@ interface ReadLine {
 }
 
 /** With details=true a line is `[time ]key=value,key=value text`, values escaped as in a URL. */
-function readLine(line: Buffer, hasTime: boolean): ReadLine | undefined {
+export function readLine(line: Buffer, hasTime: boolean): ReadLine | undefined {
   // Latin-1 has one character for each byte, so that the text keeps its bytes.
   const match = (hasTime ? /^(\S+ )(\S+) ?/ : /^()(\S+) ?/).exec(line.toString('latin1'));
   if (!match?.[2]?.includes(swarmDetail)) return undefined;

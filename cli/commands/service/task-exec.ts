@@ -10,7 +10,7 @@ import { envEntry, readEnvFile } from '../../flags/environment.ts';
 import { print } from '../../output/output.ts';
 import { UsageError } from '../../usage-error.ts';
 
-interface ExecFlags {
+export interface ExecFlags {
   readonly detach?: boolean;
   readonly detachKeys?: string;
   readonly env?: string[];
@@ -43,22 +43,30 @@ export function addTaskExec(task: Command, context: Context): void {
     .option('-t, --tty', 'allocate a pseudo-TTY')
     .option('-u, --user <user>', 'username or UID (format: NAME|UID[:GROUP|GID])', '')
     .option('-w, --workdir <folder>', 'working directory inside the container', '')
-    .action(async (name: string, words: string[], flags: ExecFlags) => {
-      if (flags.tty && flags.interactive && !flags.detach && !process.stdin.isTTY)
-        throw new UsageError('the input device is not a TTY');
-      const keys = parseDetachKeys(flags.detachKeys ?? '');
-      const client = context.client();
-      const { Id } = await client.post<{ Id: string }>(
-        `/tasks/${encodeURIComponent(name)}/exec`,
-        requestOf(words, flags),
-      );
-      if (flags.detach) {
-        await client.post(`/exec/${Id}/start`, { Detach: true, Tty: flags.tty === true });
-        return print(Id);
-      }
-      await attach(client, Id, flags, keys);
-      process.exitCode = await exitCodeOf(client, Id);
-    });
+    .action((name: string, words: string[], flags: ExecFlags) => execInTask(context, name, words, flags));
+}
+
+/** Runs the command in the task of this name or id, and takes over its exit status. */
+export async function execInTask(
+  context: Context,
+  name: string,
+  words: readonly string[],
+  flags: ExecFlags,
+): Promise<void> {
+  if (flags.tty && flags.interactive && !flags.detach && !process.stdin.isTTY)
+    throw new UsageError('the input device is not a TTY');
+  const keys = parseDetachKeys(flags.detachKeys ?? '');
+  const client = context.client();
+  const { Id } = await client.post<{ Id: string }>(
+    `/tasks/${encodeURIComponent(name)}/exec`,
+    requestOf(words, flags),
+  );
+  if (flags.detach) {
+    await client.post(`/exec/${Id}/start`, { Detach: true, Tty: flags.tty === true });
+    return print(Id);
+  }
+  await attach(client, Id, flags, keys);
+  process.exitCode = await exitCodeOf(client, Id);
 }
 
 /** The command as the API takes it. */

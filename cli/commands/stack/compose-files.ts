@@ -22,11 +22,17 @@ export function compiler() {
 }
 
 export function composeOptions(command: Command): Command {
-  return command.option(
-    '-c, --compose-file <path>',
-    'path to a compose file, or - for standard input; repeat to merge files',
-    collect,
-  ).option('--env-file <path>', 'read the variables of the compose files from a file such as .env; may be repeated', collect);
+  return command
+    .option(
+      '-c, --compose-file <path>',
+      'path to a compose file, or - for standard input; repeat to merge files',
+      collect,
+    )
+    .option(
+      '--env-file <path>',
+      'read the variables of the compose files from a file such as .env; may be repeated',
+      collect,
+    );
 }
 
 /** Warns when a `.env` file that is not read would change the result. */
@@ -39,9 +45,17 @@ export function composeInput(flags: ComposeFlags) {
     content: readTextFile(path, 'the compose file'),
   }));
   const folder = paths[0] === '-' ? process.cwd() : dirname(resolve(paths[0]!));
-  const envFiles = (flags.envFile ?? []).map((path) => ({ path, content: readTextFile(path, 'the env file') }));
+  const envFiles = (flags.envFile ?? []).map((path) => ({
+    path,
+    content: readTextFile(path, 'the env file'),
+  }));
   const environment = withDotEnv(definedOnly(process.env), envFiles);
-  if (envFiles.length === 0) warnOfDotEnv(join(folder, '.env'), files.map(({ content }) => content), environment);
+  if (envFiles.length === 0)
+    warnOfDotEnv(
+      join(folder, '.env'),
+      files.map(({ content }) => content),
+      environment,
+    );
   return { files, folder, environment, readFile };
 }
 
@@ -50,7 +64,11 @@ export function readFile(path: string): Buffer | undefined {
   return existsSync(resolve(path)) ? readFileSync(resolve(path)) : undefined;
 }
 
-function warnOfDotEnv(path: string, composeTexts: readonly string[], shell: Readonly<Record<string, string>>): void {
+function warnOfDotEnv(
+  path: string,
+  composeTexts: readonly string[],
+  shell: Readonly<Record<string, string>>,
+): void {
   let dotEnv: string;
   try {
     dotEnv = readFileSync(path, 'utf8');

@@ -27,7 +27,10 @@ export function withDotEnv(shell: Variables, files: readonly { path: string; con
       const template = templateOf(single, double, plain);
       if (template === undefined || Object.hasOwn(shell, name)) continue;
       const value = interpolate(template, variables);
-      if (!value.ok) throw fault(`a variable in the value of ${name} can't be resolved: put the value in single quotes to keep its $`);
+      if (!value.ok)
+        throw fault(
+          `a variable in the value of ${name} can't be resolved: put the value in single quotes to keep its $`,
+        );
       variables[name] = value.text;
     }
   }
@@ -52,7 +55,8 @@ function templateOf(single?: string, double?: string, plain?: string): string | 
 export function unreadVariables(dotEnv: string, composeTexts: readonly string[], shell: Variables): string[] {
   const text = composeTexts.join('\n').replace(/^\s*#.*|\$\$/gm, '');
   // A name without a value, as in `environment: [NAME]`, takes its value from the environment too.
-  const uses = /\$\{?(\w+)|(?:[-[,]|environment:)[ \t]*["']?(\w+)["']?[ \t]*(?=$|[\],}])|^[ \t]*(\w+):[ \t]*$/gm;
+  const uses =
+    /\$\{?(\w+)|(?:[-[,]|environment:)[ \t]*["']?(\w+)["']?[ \t]*(?=$|[\],}])|^[ \t]*(\w+):[ \t]*$/gm;
   const used = new Set([...text.matchAll(uses)].flatMap((match) => match.slice(1)));
   const defined = [...dotEnv.matchAll(/^[ \t]*(?:export[ \t]+)?(\w+)[ \t]*[=:]/gm)].map((match) => match[1]!);
   return [...new Set(defined)].filter((name) => used.has(name) && !Object.hasOwn(shell, name));

@@ -1,4 +1,5 @@
 /** `shoal stack` reads `--env-file` as Compose does, and says where `compose up` would act differently. */
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: these are variables of compose files
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -34,7 +35,10 @@ describe('shoal stack with a Compose project', () => {
         ...["V5='$V1 \\n it\\'s'", 'V6="$V1\\n\\"\\$V1\\\\"', 'V7=${V1}-${NONE:-default}', 'V8=5$ $$V1 $1'],
         ...['V9="two\nlines"', 'V10=', 'V11: colon', 'V12=file', 'V13=$V12', 'V14=first', 'V15', 'V16=a=b\r'],
       ];
-      const flags = [lines.join('\n'), 'V14=second $V1'].flatMap((text, at) => ['--env-file', file(`${at}.env`, text)]);
+      const flags = [lines.join('\n'), 'V14=second $V1'].flatMap((text, at) => [
+        '--env-file',
+        file(`${at}.env`, text),
+      ]);
       const names = Array.from({ length: 16 }, (_, at) => `V${at + 1}`);
       const environment = Object.fromEntries(names.map((name) => [name, `\${${name}-unset}`]));
       const ours = await config({ web: { image: 'web', environment } }, flags, { V12: 'shell' });
@@ -43,7 +47,10 @@ describe('shoal stack with a Compose project', () => {
         env: { V12: 'shell' },
       });
       assert.equal(ours.stderr, '');
-      assert.deepEqual(parse(ours.stdout).services.web.environment, parse(String(theirs)).services.web.environment);
+      assert.deepEqual(
+        parse(ours.stdout).services.web.environment,
+        parse(String(theirs)).services.web.environment,
+      );
     });
 
     it('names the line of a mistake without its text', async () => {
@@ -78,7 +85,12 @@ describe('shoal stack with a Compose project', () => {
     const lines = stderr.trim().split('\n');
     assert.deepEqual(
       lines.map((line) => line.split(': ')[1]),
-      ['services.db.container_name', 'services.sealed.network_mode', 'services.migrate.restart', 'services.app.depends_on.migrate'],
+      [
+        'services.db.container_name',
+        'services.sealed.network_mode',
+        'services.migrate.restart',
+        'services.app.depends_on.migrate',
+      ],
     );
     for (const line of lines) assert.match(line, /`shoal compose up`/);
   });

@@ -241,7 +241,10 @@ describe('compose: refusals that say what to write', () => {
 
   it('include at the top level', () => {
     const [message] = complaints(() => compile(`${web()}\ninclude: [other.yml]`));
-    assert.equal(message, 'compose.yml:4: include: is not supported in a stack: name each file with -c, or use `shoal compose up`');
+    assert.equal(
+      message,
+      'compose.yml:4: include: is not supported in a stack: name each file with -c, or use `shoal compose up`',
+    );
   });
 
   it('a network with a driver of a single engine', () => {

@@ -1,0 +1,166 @@
+/** The one adapter for Docker Compose, which reads the files of a project. It is never asked to contact an engine. */
+import { spawnSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { delimiter, dirname, join, resolve } from 'node:path';
+import { type Project, withoutEscapes } from '../../../proto/compose/project/project.ts';
+import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { readTextFile } from '../../client/text-files.ts';
+import { printNote } from '../../output/output.ts';
+
+/** The flags before the verb. */
+export interface ProjectFlags {
+  readonly file?: string[];
+  readonly projectName?: string;
+  readonly envFile?: string[];
+  readonly profile?: string[];
+  readonly projectDirectory?: string;
+}
+
+const defaultFiles = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml'];
+
+export class ComposePlugin {
+  readonly #flags: ProjectFlags;
+  readonly #command = findCompose();
+  /** The text of `-f -`, which each run needs again. */
+  readonly #input: string;
+
+  constructor(flags: ProjectFlags) {
+    this.#flags = flags;
+    this.#input = flags.file?.includes('-') ? readTextFile('-', 'the compose file') : '';
+  }
+
+  /** The project with `services` and their dependencies, or with all active services. Prints Compose's warnings. */
+  project(services: readonly string[] = []): Project {
+    const { project, warnings } = this.#config(this.#projectFlags(), ['--', ...services], this.#input);
+    for (const warning of warnings) printNote(warning);
+    return project;
+  }
+
+  /** As `project`, but it shows which paths are relative. */
+  withPathsAsWritten(services: readonly string[]): Project {
+    return this.#config(this.#projectFlags(), ['--no-path-resolution', '--', ...services], this.#input)
+      .project;
+  }
+
+  /** The project with the services of all profiles; undefined when those need a file or a variable that is missing. */
+  withAllProfiles(): Project | undefined {
+    try {
+      return this.#config([...this.#projectFlags(), '--profile=*'], ['--no-consistency'], this.#input)
+        .project;
+    } catch (error) {
+      if (isShoalError(error, 'invalid-argument')) return undefined;
+      throw error;
+    }
+  }
+
+  /** The absolute project directory. Compose does not print it, so this follows Compose's rules. */
+  directory(): string {
+    if (this.#flags.projectDirectory) return resolve(this.#flags.projectDirectory);
+    const files = this.#flags.file ?? this.#filesOfEnvironment();
+    if (files) return resolve(dirname(files.find((file) => file !== '-') ?? '-'));
+    let directory = process.cwd();
+    const hasFile = () => defaultFiles.some((name) => existsSync(join(directory, name)));
+    while (!hasFile() && dirname(directory) !== directory) directory = dirname(directory);
+    return directory;
+  }
+
+  #filesOfEnvironment(): string[] | undefined {
+    const { COMPOSE_FILE: files, COMPOSE_PATH_SEPARATOR: separator } = this.#variablesIn(process.cwd(), [
+      'COMPOSE_FILE',
+      'COMPOSE_PATH_SEPARATOR',
+    ]);
+    return files ? files.split(separator || delimiter) : undefined;
+  }
+
+  /** Those of `names` that the shell, `.env` or `--env-file` set. `directory` is the project directory. */
+  variables(directory: string, names: readonly string[]): Record<string, string> {
+    if (names.length === 0) return {};
+    // Where Compose has to search for the files, it reads the `.env` of the working directory first.
+    const hasSearched = !this.#flags.file && !this.#flags.projectDirectory && directory !== process.cwd();
+    return {
+      ...this.#variablesIn(directory, names),
+      ...(hasSearched && this.#variablesIn(process.cwd(), names)),
+    };
+  }
+
+  /** Has Compose substitute the variables in a file of ours. The list of `config --environment` is ambiguous for values with line breaks. */
+  #variablesIn(directory: string, names: readonly string[]): Record<string, string> {
+    const probes = names
+      .filter((name) => /^[A-Za-z_]\w*$/.test(name))
+      .map((name) => [name, `\${${name}+set}`, `\${${name}-}`]);
+    const flags = [
+      '--file=-',
+      '--project-name=variables',
+      `--project-directory=${directory}`,
+      ...this.#envFileFlags(),
+    ];
+    const { project } = this.#config(flags, [], JSON.stringify({ services: {}, 'x-values': probes }));
+    const values = withoutEscapes((project as Project & { 'x-values'?: string[][] })['x-values'] ?? []);
+    return Object.fromEntries(values.filter(([, isSet]) => isSet).map(([name, , value]) => [name, value]));
+  }
+
+  #envFileFlags(): string[] {
+    return (this.#flags.envFile ?? []).map((path) => `--env-file=${path}`);
+  }
+
+  #projectFlags(): string[] {
+    const { file = [], profile = [], projectName, projectDirectory } = this.#flags;
+    return [
+      ...file.map((path) => `--file=${path}`),
+      ...profile.map((name) => `--profile=${name}`),
+      ...(projectName ? [`--project-name=${projectName}`] : []),
+      ...(projectDirectory ? [`--project-directory=${projectDirectory}`] : []),
+      ...this.#envFileFlags(),
+    ];
+  }
+
+  #config(flags: readonly string[], more: readonly string[], input: string) {
+    const { status, stdout, stderr, error } = run(
+      [...this.#command, ...flags, 'config', '--format=json', ...more],
+      input,
+    );
+    const lines = messagesOf(stderr ?? '');
+    if (status !== 0) {
+      throw new ShoalError(
+        'invalid-argument',
+        `docker compose can't read the project: ${lines.join('\n') || error?.message}`,
+      );
+    }
+    const project = JSON.parse(stdout) as Project;
+    return { project: { ...project, services: project.services ?? {} }, warnings: lines };
+  }
+}
+
+function run([program, ...args]: readonly string[], input = '') {
+  return spawnSync(program!, args, { input, encoding: 'utf8', maxBuffer: 256 * 2 ** 20 });
+}
+
+/** The plugin of the docker CLI, or the same program on the PATH. Version 1 prints no JSON. */
+function findCompose(): readonly string[] {
+  const found = [['docker', 'compose'], ['docker-compose']].find((command) => {
+    const { status, stdout } = run([...command, 'version', '--short']);
+    return status === 0 && !/^v?1\./.test(stdout);
+  });
+  if (found) return found;
+  throw new ShoalError(
+    'failed-precondition',
+    "shoal compose needs Docker Compose 2 or newer on this machine to read the project. Install the package docker-compose-plugin from Docker's repository, docker-compose on Debian 13, or docker-compose-v2 on Ubuntu; see https://docs.docker.com/compose/install/",
+  );
+}
+
+/** Each line once. Without a terminal, Compose writes its warnings as `time="…" level=warning msg="…"`. */
+function messagesOf(stderr: string): string[] {
+  const lines = stderr.split('\n').filter(Boolean);
+  const messageOf = (line: string) =>
+    /^time=\S+ level=\w+ msg="(.*)"$/.exec(line)?.[1]?.replace(/\\(["\\])/g, '$1');
+  return [...new Set(lines.map((line) => messageOf(line) ?? line))];
+}
+
+/** The name of the project's stack. As with Compose, a name that is given needs no files. */
+export function stackNameOf(flags: ProjectFlags): string {
+  return givenName(flags) ?? new ComposePlugin(flags).project().name;
+}
+
+export function givenName({ projectName, file }: ProjectFlags): string | undefined {
+  return file ? undefined : projectName || process.env.COMPOSE_PROJECT_NAME || undefined;
+}

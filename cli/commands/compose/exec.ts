@@ -1,0 +1,45 @@
+/** shoal compose exec: runs a command in a container of a service, on whichever node it is. */
+import { type Command, Option } from 'commander';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { type Context, collect } from '../../client/command-context.ts';
+import { type ExecFlags, execInTask } from '../service/task-exec.ts';
+import { type ProjectFlags, stackNameOf } from './compose-plugin.ts';
+import { fetchStack, parseIndex, replicaAt, replicasOf, servicesNamed } from './stack-state.ts';
+
+export function addExec(compose: Command, context: Context): void {
+  compose
+    .command('exec')
+    .description('execute a command in a running container of a service')
+    .argument('<service>')
+    .argument('<command...>', 'the program and its arguments')
+    .passThroughOptions()
+    .option('-d, --detach', 'run the command in the background')
+    .option(
+      '-e, --env <variable>',
+      'environment variable: NAME=VALUE, or NAME to take its value from this shell',
+      collect,
+    )
+    .option('--index <number>', 'the replica (default: the first that is running)', parseIndex)
+    .option('-T, --no-tty', 'do not allocate a pseudo-TTY, which is the default only on a terminal')
+    .option('--privileged', 'give extended privileges to the command (see swarm update --allow-privileges)')
+    .option('-u, --user <user>', 'username or UID (format: NAME|UID[:GROUP|GID])')
+    .option('-w, --workdir <folder>', 'working directory inside the container')
+    // Compose takes these two of `docker exec`, although both are its defaults.
+    .addOption(new Option('-i, --interactive').default(true).hideHelp())
+    .addOption(new Option('-t').hideHelp())
+    .addOption(new Option('--no-TTY').implies({ tty: false }).hideHelp())
+    .action(async (name: string, words: string[], flags: ExecFlags & { readonly index?: number }) => {
+      const stack = await fetchStack(context, stackNameOf(compose.opts<ProjectFlags>()));
+      const service = servicesNamed(stack, [name])[0]!;
+      const replicas = flags.index === undefined ? replicasOf(service) : [replicaAt(service, flags.index)];
+      const running = replicas.find(({ state }) => state === 'running');
+      if (!running) {
+        throw new ShoalError(
+          'conflict',
+          `service ${name} is not running: see \`shoal service why ${service.service.Spec.Name}\``,
+        );
+      }
+      const tty = flags.tty === true && process.stdin.isTTY === true && process.stdout.isTTY === true;
+      await execInTask(context, running.task.ID, words, { ...flags, tty });
+    });
+}

@@ -1,0 +1,150 @@
+/** shoal compose logs: the output of a project's containers on all nodes, in Compose's format. */
+import { addAbortSignal } from 'node:stream';
+import type { Command } from 'commander';
+import colors from 'picocolors';
+import { frames, streamNumbers } from '../../../proto/engine/stream-frames.ts';
+import { type Context, throwAll } from '../../client/command-context.ts';
+import { parseTime } from '../../flags/value-parsers.ts';
+import { oneLine, printNote } from '../../output/output.ts';
+import type { ListedTask } from '../../output/task-table.ts';
+import { refuseFlags } from '../../usage-error.ts';
+import { checkTail, LineWriter, readLine, swarmDetail } from '../service/logs.ts';
+import { type ProjectFlags, stackNameOf } from './compose-plugin.ts';
+import {
+  fetchStack,
+  indexOf,
+  parseIndex,
+  replicaAt,
+  type ServiceState,
+  type StackState,
+  servicesNamed,
+} from './stack-state.ts';
+
+export interface DisplayFlags {
+  readonly color: boolean;
+  readonly logPrefix: boolean;
+  readonly timestamps?: boolean;
+}
+
+interface LogFlags extends DisplayFlags {
+  readonly follow?: boolean;
+  readonly tail?: string;
+  readonly since?: string;
+}
+
+interface LogOptions extends LogFlags {
+  readonly shows: (task: ListedTask) => boolean;
+  /** Ends the output without an error. */
+  readonly signal?: AbortSignal;
+}
+
+export function displayOptions(command: Command): Command {
+  return command
+    .option('--no-color', 'produce monochrome output')
+    .option('--no-log-prefix', 'do not print the service before each line');
+}
+
+export function addLogs(compose: Command, context: Context): void {
+  const command = compose
+    .command('logs')
+    .description('show the output of the containers on all nodes')
+    .argument('[service...]')
+    .option('-f, --follow', 'follow log output')
+    .option('-n, --tail <lines>', 'number of lines to show from the end of each container’s logs', 'all')
+    .option('--since <time>', 'show logs since a timestamp or relative time (e.g. 10m)')
+    .option('-t, --timestamps', 'show timestamps')
+    .option('--index <number>', 'show only this replica', parseIndex);
+  refuseFlags(command, ['--until <time>'], 'is not supported: use --timestamps, and filter the lines');
+  displayOptions(command).action(async (names: string[], flags: LogFlags & { readonly index?: number }) => {
+    checkTail(flags.tail);
+    const stack = await fetchStack(context, stackNameOf(compose.opts<ProjectFlags>()));
+    const services = servicesNamed(stack, names);
+    const { index } = flags;
+    const wanted =
+      index === undefined ? undefined : services.map((service) => replicaAt(service, index).task);
+    const isSameReplica = (one: ListedTask, other: ListedTask) =>
+      one.ServiceID === other.ServiceID && (one.Slot ?? one.NodeID) === (other.Slot ?? other.NodeID);
+    await printLogs(context, stack, services, {
+      ...flags,
+      shows: (task) => wanted?.some((one) => isSameReplica(one, task)) ?? true,
+    });
+  });
+}
+
+const palette = [colors.cyan, colors.yellow, colors.green, colors.magenta, colors.blue];
+
+/** As with Compose, both streams of the containers go to standard output. */
+export async function printLogs(
+  context: Context,
+  stack: StackState,
+  services: readonly ServiceState[],
+  options: LogOptions,
+): Promise<void> {
+  const writer = new LineWriter(process.stdout);
+  const width = Math.max(...services.map(({ name }) => name.length)) + '-1'.length;
+  const copy = async (state: ServiceState, at: number) => {
+    const color = options.color ? palette[at % palette.length]! : String;
+    const tasks = new Map(state.tasks.map((task): [string, ListedTask | undefined] => [task.ID, task]));
+    for await (const data of messagesOf(context, state, options)) {
+      const line = readLine(data, options.timestamps === true);
+      const taskId = line?.details.get(`${swarmDetail}task.id`) ?? '';
+      // A task may be newer than the list, or gone already.
+      if (line && !tasks.has(taskId)) {
+        tasks.set(
+          taskId,
+          await context
+            .client()
+            .get<ListedTask>(`/tasks/${taskId}`)
+            .catch(() => undefined),
+        );
+      }
+      const task = tasks.get(taskId);
+      if (task && !options.shows(task)) continue;
+      const node = stack.nodes.find(({ ID }) => ID === task?.NodeID)?.Description.Hostname;
+      const replica = (task && indexOf(state.service, task)) ?? node;
+      const source = oneLine(replica === undefined ? state.name : `${state.name}-${replica}`);
+      const prefix = options.logPrefix ? color(`${source.padEnd(width)}  | `) : '';
+      writer.write({ taskId, prefix: prefix + (line?.time ?? ''), text: line?.text ?? data });
+    }
+  };
+  const results = await Promise.allSettled(services.map(copy));
+  writer.endLine();
+  if (!options.signal?.aborted)
+    throwAll(results.flatMap((one) => (one.status === 'rejected' ? [one.reason] : [])));
+}
+
+/** Lines of one service, or parts of long lines, each with its details. */
+async function* messagesOf(
+  context: Context,
+  { service }: ServiceState,
+  options: LogOptions,
+): AsyncIterable<Buffer> {
+  const response = await context.client().open('GET', `/services/${service.ID}/logs`, {
+    stdout: 'true',
+    stderr: 'true',
+    details: 'true',
+    follow: String(options.follow === true),
+    timestamps: String(options.timestamps === true),
+    tail: options.tail ?? 'all',
+    since: options.since === undefined ? undefined : parseTime(options.since, '--since', context.clock.now()),
+  });
+  const chunks: AsyncIterable<Buffer> = options.signal ? addAbortSignal(options.signal, response) : response;
+  // The output of a terminal has no frames.
+  if (service.Spec.TaskTemplate.ContainerSpec.TTY) return yield* linesOf(chunks);
+  for await (const { stream, data } of frames(chunks)) {
+    if (stream === streamNumbers.system) printNote(data.toString().trim());
+    else yield data;
+  }
+}
+
+async function* linesOf(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer> {
+  let rest: Buffer = Buffer.alloc(0);
+  for await (const chunk of chunks) {
+    rest = Buffer.concat([rest, chunk]);
+    for (let end = rest.indexOf('\n'); end >= 0; end = rest.indexOf('\n')) {
+      yield rest.subarray(0, end + 1);
+      rest = rest.subarray(end + 1);
+    }
+  }
+  if (rest.length > 0) yield rest;
+}

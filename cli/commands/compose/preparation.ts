@@ -1,0 +1,188 @@
+/** Puts together what `compose up` deploys. In: its flags. Out: a compiled stack. It changes nothing in the cluster. */
+import type { CompiledStack } from '../../../proto/compose/compose.ts';
+import { type Project, serviceName } from '../../../proto/compose/project/project.ts';
+import { type DeployedService, specsToDeploy } from '../../../proto/compose/project/redeploy.ts';
+import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Context } from '../../client/command-context.ts';
+import { printNote } from '../../output/output.ts';
+import { UsageError } from '../../usage-error.ts';
+import { printWarnings } from '../service/service-edit.ts';
+import { readFile } from '../stack/compose-files.ts';
+import { getVolume } from '../volume/volume-requests.ts';
+import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
+import { fetchStack, hasExited, type StackState } from './stack-state.ts';
+
+export interface PreparationFlags {
+  readonly removeOrphans?: boolean;
+  readonly forceRecreate?: boolean;
+  readonly recreate: boolean;
+  readonly deps: boolean;
+  readonly scale?: string[];
+  readonly pull: 'always' | 'missing' | 'policy';
+}
+
+export interface PreparedStack {
+  readonly compiled: CompiledStack;
+  readonly before: StackState;
+  /** The services that are deployed, and those of them whose logs are shown, by their names in the project. */
+  readonly selected: readonly string[];
+  readonly attached: readonly string[];
+  /** Whether a tag that is deployed already is to be resolved again. */
+  readonly pulls: boolean;
+  readonly prune: boolean;
+}
+
+/** `named`: the services of the command line. Prints warnings, and throws when the project can't be deployed. */
+export async function prepareStack(
+  context: Context,
+  projectFlags: ProjectFlags,
+  named: readonly string[],
+  flags: PreparationFlags,
+): Promise<PreparedStack> {
+  const plugin = new ComposePlugin(projectFlags);
+  const chosen = withFlags(plugin.project(named), named, flags);
+  const whole = plugin.withAllProfiles();
+  const directory = plugin.directory();
+  const stackName = chosen.name;
+  const before = await fetchStack(context, stackName);
+  const deployed = await deployedServices(context, before);
+  const project = chosen;
+  refuseBindMounts(plugin.withPathsAsWritten(named));
+  const data = [project.secrets, project.configs].flatMap((section) => Object.values(section ?? {}));
+  const variables = data.flatMap(({ environment }) => environment ?? []);
+  // Loaded on demand, like the compiler of the stack commands.
+  const { compileProject } = await import('../../../proto/compose/project/compile-project.ts');
+  const allServices = {
+    ...(whole ?? (named.length > 0 ? plugin.project() : chosen)).services,
+    ...chosen.services,
+  };
+  const environment = plugin.variables(directory, variables);
+  const compiled = compileProject({ project, allServices, deployed, environment, readFile });
+  await checkExternalVolumes(context, project, compiled.services);
+  printWarnings(compiled.warnings);
+
+  const selected = Object.keys(project.services);
+  const isNamed = (name: string) => named.length === 0 || named.includes(name);
+  const inCluster = (names: readonly string[]) => new Set(names.map((name) => serviceName(stackName, name)));
+  const forced = inCluster(flags.forceRecreate ? selected.filter(isNamed) : []);
+  const pulled = inCluster(
+    selected.filter((name) => isPulled(flags.pull, project.services[name]?.pull_policy)),
+  );
+  const orphans = orphansOf(before, whole, flags);
+  const services = specsToDeploy(compiled.services, deployed, {
+    recreate: (name) => (forced.has(name) ? 'always' : flags.recreate ? 'changed' : 'never'),
+    keepsImage: (name) => pulled.size > 0 && !pulled.has(name),
+    removes: (name) => orphans.includes(name),
+  });
+  return {
+    compiled: { ...compiled, services },
+    before,
+    selected,
+    attached: selected.filter((name) => isNamed(name) && project.services[name]?.attach !== false),
+    pulls: pulled.size > 0,
+    prune: orphans.length > 0,
+  };
+}
+
+/** Applies `--no-deps` and `--scale`. */
+function withFlags(project: Project, named: readonly string[], flags: PreparationFlags): Project {
+  const kept = Object.entries(project.services).filter(
+    ([name]) => flags.deps || named.length === 0 || named.includes(name),
+  );
+  const services = Object.fromEntries(kept);
+  for (const text of flags.scale ?? []) {
+    const [, name = '', replicas] = /^(.+)=(\d+)$/.exec(text) ?? [];
+    if (replicas === undefined) throw new UsageError(`--scale "${text}": write SERVICE=REPLICAS`);
+    const service = services[name];
+    if (!service || service.deploy?.mode?.startsWith('global')) {
+      throw new UsageError(`--scale "${text}": name a replicated service that this command deploys`);
+    }
+    services[name] = {
+      ...service,
+      scale: Number(replicas),
+      deploy: { ...service.deploy, replicas: Number(replicas) },
+    };
+  }
+  return { ...project, services };
+}
+
+/** No time of the last pull is stored, so a policy such as `daily` pulls each time. */
+function isPulled(flag: PreparationFlags['pull'], policy = 'missing'): boolean {
+  return flag === 'policy' ? !['missing', 'if_not_present'].includes(policy) : flag === 'always';
+}
+
+/** The services to remove, by their names in the cluster. Those of inactive profiles are no orphans. */
+function orphansOf(
+  stack: StackState,
+  whole: Project | undefined,
+  { removeOrphans }: PreparationFlags,
+): string[] {
+  if (!whole) {
+    if (!removeOrphans) return [];
+    throw new ShoalError(
+      'failed-precondition',
+      '--remove-orphans needs the services of all profiles: fix what `docker compose --profile "*" config` reports',
+    );
+  }
+  const orphans = stack.services
+    .filter(({ name }) => !Object.hasOwn(whole.services, name))
+    .map(({ service }) => service.Spec.Name);
+  if (removeOrphans || orphans.length === 0) return orphans;
+  printNote(
+    `Services that are no longer in the project keep running: ${orphans.join(', ')}. To remove them, add --remove-orphans.`,
+  );
+  return [];
+}
+
+async function deployedServices(context: Context, stack: StackState): Promise<Map<string, DeployedService>> {
+  if (stack.services.length === 0) return new Map();
+  const networks = await context.client().get<{ Id: string; Name: string }[]>('/networks');
+  const nameOf = (target: string) => networks.find(({ Id }) => Id === target)?.Name ?? target;
+  return new Map(
+    stack.services.map(({ service: { Spec }, progress }) => {
+      const Networks = (Spec.TaskTemplate.Networks ?? []).map((one) => ({
+        ...one,
+        Target: nameOf(one.Target),
+      }));
+      const spec = { ...Spec, TaskTemplate: { ...Spec.TaskTemplate, Networks } };
+      return [Spec.Name, { spec, hasExited: progress.slots.some(({ task }) => hasExited(task)) }];
+    }),
+  );
+}
+
+/** Like Compose, refuses an external volume that does not exist. An engine would create it empty. */
+async function checkExternalVolumes(
+  context: Context,
+  project: Project,
+  specs: readonly ServiceSpec[],
+): Promise<void> {
+  const find = (name: string) =>
+    getVolume(context.client(), name).catch((error: unknown) => {
+      if (!isShoalError(error, 'not-found')) throw error;
+    });
+  const refusals: string[] = [];
+  for (const [key, { external, name = key }] of Object.entries(project.volumes ?? {})) {
+    const isMounted = specs.some((spec) =>
+      spec.TaskTemplate.ContainerSpec.Mounts?.some(({ Source }) => Source === name),
+    );
+    if (!external || !isMounted || (await find(name))) continue;
+    refusals.push(
+      `volumes.${key}: no node has the external volume ${name}: copy its data with \`shoal volume import\`, or start without data with \`shoal volume assign ${name} NODE --empty\``,
+    );
+  }
+  if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));
+}
+
+/** The data of such a mount is on one machine, and a task on another node would start without it. */
+function refuseBindMounts({ services }: Project): void {
+  const refusals = Object.entries(services).flatMap(([name, { volumes = [] }]) =>
+    volumes
+      .filter((mount) => mount.type === 'bind' && !(mount.source?.startsWith('/') && 'read_only' in mount))
+      .map(
+        ({ source }) =>
+          `services.${name}.volumes: ${source} is a relative or writable path of one machine: use a named volume or a config`,
+      ),
+  );
+  if (refusals.length > 0) throw new ShoalError('not-supported', refusals.join('\n'));
+}

@@ -1,0 +1,88 @@
+/** Decides whether `compose up` has finished waiting. In: the stack before the deploy and now. Out: what is missing. Pure. */
+import { namesOfDependency, optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
+import { type SlotProgress, whyUnreachable } from '../../output/convergence.ts';
+import type { ListedTask } from '../../output/task-table.ts';
+import { hasExited, isRunning, type ServiceState, type StackState } from './stack-state.ts';
+
+/** `started`: as for `up -d`. `healthy`: as for `up --wait`. */
+export type Goal = 'started' | 'healthy';
+
+export interface Readiness {
+  readonly name: string;
+  readonly kind: 'waiting' | 'ready' | 'failed';
+  readonly text: string;
+}
+
+/** The state of each service of `names`, which are names in the project. */
+export function readinessOf(
+  stack: StackState,
+  before: StackState,
+  names: readonly string[],
+  goal: Goal,
+): Readiness[] {
+  const selected = stack.services.filter(({ name }) => names.includes(name));
+  const awaited = selected.flatMap(({ service: { Spec } }) =>
+    serviceOption(Spec.Labels, 'dependsOn')
+      .filter(({ condition }) => condition !== 'service_started')
+      .flatMap((dependency) => namesOfDependency(Spec.Labels, dependency)),
+  );
+  return selected.map((state) => {
+    const earlier = before.services.find(({ service }) => service.ID === state.service.ID);
+    const ownGoal = awaited.includes(state.service.Spec.Name) ? 'healthy' : goal;
+    return { name: state.name, ...serviceReadiness(stack, state, earlier, ownGoal) };
+  });
+}
+
+function serviceReadiness(
+  { nodes }: StackState,
+  state: ServiceState,
+  before: ServiceState | undefined,
+  goal: Goal,
+): Omit<Readiness, 'name'> {
+  const { service, progress } = state;
+  if (optionLabel('cron') in service.Spec.Labels) return { kind: 'ready', text: 'runs on its schedule' };
+  const isNew = (task: ListedTask) => !before?.tasks.some(({ ID }) => ID === task.ID);
+  const failure = failureOf(state, before, goal) ?? rejectionOf(state, isNew);
+  if (failure !== undefined) return { kind: 'failed', text: failure };
+  // A container that exits at once and is restarted may never be seen running.
+  const ended = state.tasks.filter(
+    (task) => isNew(task) && ['failed', 'complete'].includes(task.Status.State),
+  );
+  const hasStarted = ({ task }: SlotProgress) =>
+    task !== undefined &&
+    (isRunning(task) || hasExited(task) || ended.some(({ Slot }) => Slot === task.Slot));
+  const missing = progress.slots.filter((slot) => !(goal === 'healthy' ? slot.isDone : hasStarted(slot)));
+  if (missing.length > 0 || (goal === 'healthy' && progress.isRolling)) {
+    const problem = missing.find((slot) => slot.problem)?.problem;
+    const count = `${progress.total - missing.length} of ${progress.total} ${progress.isJob ? 'completed' : 'started'}`;
+    return { kind: 'waiting', text: problem ? `${count} (${problem})` : count };
+  }
+  const unreachable = whyUnreachable(service, progress, nodes);
+  if (unreachable !== undefined) return { kind: 'failed', text: unreachable };
+  const isOver = progress.total > 0 && progress.slots.every(({ task }) => hasExited(task));
+  return { kind: 'ready', text: isOver ? 'exited' : goal === 'healthy' ? 'running' : 'started' };
+}
+
+/** As with Compose, a container that exits with an error fails the command only when that waits for its health. */
+function failureOf(
+  { service, progress }: ServiceState,
+  before: ServiceState | undefined,
+  goal: Goal,
+): string | undefined {
+  const status = service.UpdateStatus;
+  const isOfThisDeploy = status?.StartedAt !== before?.service.UpdateStatus?.StartedAt;
+  if (progress.rollback?.isOver && isOfThisDeploy) return `rolled back: ${progress.rollback.message}`;
+  return goal === 'healthy' || status?.State.endsWith('paused') ? progress.failure : undefined;
+}
+
+/** A rejected task never had a container, for example because its image can't be pulled. */
+function rejectionOf(
+  { tasks, progress }: ServiceState,
+  isNew: (task: ListedTask) => boolean,
+): string | undefined {
+  const stuck = progress.slots.flatMap(({ task }) => (task && !isRunning(task) ? [task] : []));
+  const rejected = tasks.find(
+    (task) => task.Status.State === 'rejected' && isNew(task) && stuck.some(({ Slot }) => Slot === task.Slot),
+  );
+  return rejected && (rejected.Status.Err ?? 'its node has rejected the task');
+}

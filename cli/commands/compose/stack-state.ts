@@ -1,0 +1,119 @@
+/** Fetches the services of a project's stack with their tasks, and says in Compose's terms what state those are in. */
+import { projectServiceLabel } from '../../../proto/compose/project/project.ts';
+import { type ClusterNode, type Service, stackLabel } from '../../../proto/objects/objects.ts';
+import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { type Context, filterQuery } from '../../client/command-context.ts';
+import { type ServiceProgress, serviceProgress } from '../../output/convergence.ts';
+import type { ListedTask } from '../../output/task-table.ts';
+import { naturalOrder } from '../../output/value-text.ts';
+import { UsageError } from '../../usage-error.ts';
+import { fetchServices } from '../service/service.ts';
+
+export interface ServiceState {
+  /** Its name in the project. */
+  readonly name: string;
+  readonly service: Service;
+  readonly tasks: readonly ListedTask[];
+  readonly progress: ServiceProgress;
+}
+
+export interface StackState {
+  readonly name: string;
+  readonly services: readonly ServiceState[];
+  readonly nodes: readonly ClusterNode[];
+}
+
+/** A stack that does not exist has no services. */
+export async function fetchStack(context: Context, name: string): Promise<StackState> {
+  const client = context.client();
+  const label = `label=${stackLabel}=${name}`;
+  const services = await fetchServices(context, [label]);
+  const [all, current, nodes] = await Promise.all([
+    client.get<ListedTask[]>('/tasks', { filters: filterQuery([label]) }),
+    client.get<ListedTask[]>('/tasks', { filters: filterQuery([label, '_up-to-date=true']) }),
+    client.get<ClusterNode[]>('/nodes'),
+  ]);
+  const stateOf = (service: Service): ServiceState => {
+    const isOwn = (task: ListedTask) => task.ServiceID === service.ID;
+    const tasks = all.filter(isOwn);
+    return {
+      name: service.Spec.Labels[projectServiceLabel] ?? service.Spec.Name.slice(name.length + 1),
+      service,
+      tasks,
+      progress: serviceProgress(service, current.filter(isOwn), tasks, nodes),
+    };
+  };
+  return { name, services: services.map(stateOf), nodes };
+}
+
+/** The services with these names in the project, or all. */
+export function servicesNamed(stack: StackState, names: readonly string[]): readonly ServiceState[] {
+  const missing = names.find((name) => !stack.services.some((one) => one.name === name));
+  if (missing !== undefined) {
+    throw new ShoalError(
+      'not-found',
+      `stack ${stack.name} has no service ${missing}: \`shoal compose ps --all\` lists its services`,
+    );
+  }
+  return stack.services.filter(({ name }) => names.length === 0 || names.includes(name));
+}
+
+export const containerStates = ['created', 'running', 'restarting', 'exited'] as const;
+
+/** A task with a health check is `starting` until the check has passed, while its container runs. */
+export function isRunning({ Status }: ListedTask): boolean {
+  return (
+    Status.State === 'running' || (Status.State === 'starting' && (Status.ContainerStatus?.PID ?? 0) > 0)
+  );
+}
+
+export function hasExited(task: ListedTask | undefined): boolean {
+  return task !== undefined && isTerminal(task.Status.State);
+}
+
+export interface Replica {
+  /** Starting with 1; of a global service, in the order of its nodes' ids. */
+  readonly index: number;
+  /** The task that runs, or else the newest. */
+  readonly task: ListedTask;
+  readonly state: (typeof containerStates)[number];
+}
+
+/** One row for each replica, as Compose has one container for each. */
+export function replicasOf({ service, tasks }: ServiceState): Replica[] {
+  const slots = new Map<number | string, ListedTask[]>();
+  for (const task of tasks.filter(({ DesiredState }) => DesiredState !== 'remove')) {
+    const key = indexOf(service, task) ?? task.NodeID ?? '';
+    slots.set(key, [...(slots.get(key) ?? []), task]);
+  }
+  return [...slots]
+    .sort(([a], [b]) => naturalOrder(String(a), String(b)))
+    .map(([key, all], at) => {
+      const [newest, before] = all.sort((a, b) => b.CreatedAt.localeCompare(a.CreatedAt));
+      const running = all.find(isRunning);
+      const waiting = hasExited(before) ? 'restarting' : 'created';
+      const state = running ? 'running' : hasExited(newest) ? 'exited' : waiting;
+      return { index: typeof key === 'number' ? key : at + 1, task: running ?? newest!, state };
+    });
+}
+
+/** The number of a task's replica; undefined for a global service. The slots of jobs start with 0. */
+export function indexOf({ Spec: { Mode } }: Service, task: ListedTask): number | undefined {
+  return Mode.ReplicatedJob ? (task.Slot ?? 0) + 1 : task.Slot;
+}
+
+/** Reads the value of `--index`. */
+export function parseIndex(text: string): number {
+  if (/^[1-9]\d*$/.test(text)) return Number(text);
+  throw new UsageError(`--index "${text}": write the number of a replica, starting with 1`);
+}
+
+export function replicaAt(state: ServiceState, index: number): Replica {
+  const replica = replicasOf(state).find((one) => one.index === index);
+  if (replica) return replica;
+  throw new ShoalError(
+    'not-found',
+    `service ${state.name} has no replica ${index}: \`shoal compose ps --all\` lists its replicas`,
+  );
+}

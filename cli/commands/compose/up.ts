@@ -1,0 +1,223 @@
+/** shoal compose up: deploys a project as a stack, and waits for it or follows its logs. */
+import { type Command, Option } from 'commander';
+import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { delay } from '../../../proto/runtime/runtime.ts';
+import { type Context, collect } from '../../client/command-context.ts';
+import { oneLine, printNote } from '../../output/output.ts';
+import { refuseFlags, UsageError } from '../../usage-error.ts';
+import { deployStack, printPlan } from '../stack/deploy.ts';
+import type { ProjectFlags } from './compose-plugin.ts';
+import { type DisplayFlags, displayOptions, printLogs } from './logs.ts';
+import { type PreparationFlags, prepareStack } from './preparation.ts';
+import { type Goal, readinessOf } from './readiness.ts';
+import { fetchStack, hasExited, type StackState } from './stack-state.ts';
+
+interface UpFlags extends PreparationFlags, DisplayFlags {
+  readonly detach?: boolean;
+  readonly wait?: boolean;
+  readonly waitTimeout?: string;
+  readonly dryRun?: boolean;
+  readonly format?: string;
+  readonly planVersion?: string;
+  readonly withRegistryAuth?: boolean;
+  readonly resolveImage: boolean;
+}
+
+export function addUp(compose: Command, context: Context): void {
+  const command = compose
+    .command('up')
+    .description('deploy the project as a stack, and follow its logs')
+    .argument('[service...]', 'deploy only these services and their dependencies')
+    .option('-d, --detach', 'exit when the containers have started')
+    .option('--wait', 'exit when the services are running and healthy')
+    .option('--wait-timeout <seconds>', 'fail when -d or --wait has waited this long')
+    .option('--dry-run', 'show the plan without applying it')
+    .addOption(new Option('--format <format>', 'output format of --dry-run').choices(['json']))
+    .addOption(
+      new Option('--plan-version <version>', 'deploy only if --dry-run still gives this version').conflicts(
+        'dryRun',
+      ),
+    )
+    .option('--remove-orphans', 'remove services that are no longer in the project')
+    .addOption(
+      new Option('--force-recreate', 'replace the containers even if nothing has changed').conflicts(
+        'recreate',
+      ),
+    )
+    .option('--no-recreate', 'do not change the containers of services that exist')
+    .option('--no-deps', 'do not deploy the dependencies of the named services')
+    .option('--scale <service=replicas>', 'set the number of replicas of a service', collect)
+    .addOption(
+      new Option(
+        '--pull <policy>',
+        'always: deploy what the tags name now; missing: keep the images that run',
+      )
+        .choices(['always', 'missing', 'policy'])
+        .default('policy')
+        .conflicts('resolveImage'),
+    )
+    .option('--no-resolve-image', 'do not ask registries for the digests of images')
+    .option('--with-registry-auth', 'send registry authentication details to the nodes')
+    .option('--timestamps', 'show timestamps in the logs');
+  // What these ask for is always the case.
+  for (const flag of ['--no-build', '--quiet-pull', '-y, --yes'])
+    command.addOption(new Option(flag).hideHelp());
+  refuseUnsupported(displayOptions(command));
+  command.action((services: string[], flags: UpFlags) =>
+    up(context, compose.opts<ProjectFlags>(), services, flags),
+  );
+}
+
+function refuseUnsupported(command: Command): void {
+  const refuse = (flags: string[], instead: string) =>
+    refuseFlags(command, flags, `is not supported: ${instead}`);
+  refuse(
+    ['--build', '-w, --watch'],
+    'run `docker compose build --push`, then `shoal compose up --pull always`',
+  );
+  refuse(
+    ['--abort-on-container-exit', '--abort-on-container-failure', '--exit-code-from <service>'],
+    'use --wait, which fails when a service fails, then `shoal compose down`',
+  );
+  refuse(
+    ['--attach <service>', '--no-attach <service>', '--attach-dependencies'],
+    'use -d, then `shoal compose logs -f SERVICE`',
+  );
+  refuse(['--always-recreate-deps'], 'name the dependencies too, and use --force-recreate');
+  refuse(['--no-start'], 'use --dry-run, or --scale SERVICE=0');
+  refuse(
+    ['-V, --renew-anon-volumes'],
+    'run `shoal compose down SERVICE`, and remove its volumes with `shoal volume rm`',
+  );
+  refuse(['-t, --timeout <seconds>'], 'set stop_grace_period in the compose file');
+}
+
+async function up(
+  context: Context,
+  projectFlags: ProjectFlags,
+  services: readonly string[],
+  flags: UpFlags,
+): Promise<void> {
+  const isDetached = flags.detach || flags.wait;
+  if (flags.format && !flags.dryRun) throw new UsageError('--format is for the plan: add --dry-run');
+  if (flags.waitTimeout !== undefined && !(isDetached && /^\d+$/.test(flags.waitTimeout))) {
+    throw new UsageError('--wait-timeout takes a number of seconds, and needs --wait or -d');
+  }
+  const { compiled, before, selected, attached, pulls, prune } = await prepareStack(
+    context,
+    projectFlags,
+    services,
+    flags,
+  );
+  const resolveImage = !flags.resolveImage ? 'never' : pulls ? 'always' : 'changed';
+  const request = { ...flags, prune, resolveImage } as const;
+  if (flags.dryRun) return printPlan(context, before.name, compiled, request, 'compose up');
+  await deployStack(context, before.name, compiled, { ...request, detach: true });
+  const interrupt = new AbortController();
+  const onInterrupt = () => {
+    printNote('The services keep running. To remove them, run: shoal compose down');
+    process.exitCode = 130;
+    interrupt.abort();
+  };
+  process.once('SIGINT', onInterrupt);
+  const waiting = { before, selected, signal: interrupt.signal };
+  try {
+    if (isDetached)
+      await waitUntil(context, flags.wait ? 'healthy' : 'started', waiting, Number(flags.waitTimeout ?? 0));
+    else await follow(context, waiting, attached, flags);
+  } finally {
+    process.off('SIGINT', onInterrupt);
+  }
+}
+
+interface Waiting {
+  readonly before: StackState;
+  readonly selected: readonly string[];
+  readonly signal: AbortSignal;
+}
+
+const pollMs = 250;
+/** A container that crashes at once is running for a moment, and other nodes need a moment to learn of a new one. */
+const stableMs = 1000;
+
+/** Prints each change of a service's state. A timeout of 0 means none. */
+async function waitUntil(
+  context: Context,
+  goal: Goal,
+  { before, selected, signal }: Waiting,
+  timeoutSeconds = 0,
+): Promise<void> {
+  const { clock } = context;
+  const startMs = clock.monotonicMs();
+  const lines = new Map<string, { text: string; sinceMs: number; isShown: boolean }>();
+  let waitingAtMs = startMs;
+  while (!signal.aborted) {
+    const states = readinessOf(await fetchStack(context, before.name), before, selected, goal);
+    const linesOf = (kind: string) =>
+      states.filter((one) => one.kind === kind).map(({ name, text }) => `service ${name}: ${text}`);
+    const [failed, waiting] = [linesOf('failed'), linesOf('waiting')];
+    if (failed.length > 0) throw new ShoalError('failed-precondition', failed.join('\n'));
+    const nowMs = clock.monotonicMs();
+    for (const { name, kind, text } of states) {
+      const line =
+        lines.get(name)?.text === text ? lines.get(name)! : { text, sinceMs: nowMs, isShown: false };
+      // The usual steps of a start are over too soon to be worth a line.
+      const isDue = kind === 'ready' || nowMs - line.sinceMs >= stableMs;
+      if (isDue && !line.isShown) printNote(oneLine(`${name}: ${text}`));
+      lines.set(name, { ...line, isShown: isDue });
+    }
+    if (waiting.length > 0) waitingAtMs = nowMs;
+    else if (goal === 'started' || nowMs - waitingAtMs >= stableMs) return;
+    if (waiting.length > 0 && timeoutSeconds > 0 && nowMs - startMs >= timeoutSeconds * 1000) {
+      throw new ShoalError(
+        'unavailable',
+        [`the services are not ready after ${timeoutSeconds} s, and the deploy continues:`, ...waiting].join(
+          '\n',
+        ),
+      );
+    }
+    await delay(clock, pollMs);
+  }
+}
+
+/** Shows the logs from the deploy on, until all containers have exited. */
+async function follow(
+  context: Context,
+  waiting: Waiting,
+  attached: readonly string[],
+  flags: UpFlags,
+): Promise<void> {
+  const { before, selected, signal } = waiting;
+  const stack = await fetchStack(context, before.name);
+  const ended = new AbortController();
+  const watch = async () => {
+    await waitUntil(context, 'started', waiting);
+    const isOver = ({ services }: StackState) =>
+      services.every(
+        ({ name, progress }) =>
+          !selected.includes(name) || progress.slots.every(({ task }) => hasExited(task)),
+      );
+    // One more round after the end gives the last lines time to arrive.
+    for (let rounds = 0; rounds < 2 && !signal.aborted; await delay(context.clock, stableMs)) {
+      rounds = isOver(await fetchStack(context, before.name)) ? rounds + 1 : 0;
+    }
+  };
+  const skipped = new Set(
+    before.services.flatMap(({ tasks }) => tasks.filter(hasExited).map(({ ID }) => ID)),
+  );
+  const logs = printLogs(
+    context,
+    stack,
+    stack.services.filter(({ name }) => attached.includes(name)),
+    {
+      ...flags,
+      follow: true,
+      shows: (task) => !skipped.has(task.ID),
+      signal: ended.signal,
+    },
+  );
+  await Promise.all([
+    logs.catch((error) => printNote(messageOf(error))),
+    watch().finally(() => ended.abort()),
+  ]);
+}

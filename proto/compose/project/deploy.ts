@@ -1,0 +1,151 @@
+/** Translates what says how many tasks a service has, where they run, what they wait for and when they restart. */
+import { type DependencyCondition, formatDependencies, optionLabel } from '../../options/service-options.ts';
+import {
+  type DeviceRequest,
+  type ProjectService,
+  projectServiceLabel,
+  type Section,
+  serviceKey,
+  serviceName,
+} from './project.ts';
+import type { Translation } from './translation.ts';
+
+/** The `deploy` section of a service in the stack file. */
+export function deployOf(translation: Translation, name: string, service: ProjectService): Section {
+  const { deploy = {} } = service;
+  const isAwaited = Object.values(translation.allServices).some(
+    (other) => other.depends_on?.[name]?.condition === 'service_completed_successfully',
+  );
+  const restart = restartOf(service);
+  const mode = modeOf(translation, name, service, isAwaited, restart.condition);
+  const isJob = mode.endsWith('-job');
+  return {
+    ...deploy,
+    mode,
+    replicas: mode.startsWith('global') ? undefined : replicasOf(service),
+    labels: { ...deploy.labels, ...dependencyLabel(translation, name, service), [projectServiceLabel]: name },
+    placement: placementOf(translation, name, service),
+    resources: resourcesOf(service),
+    restart_policy:
+      (isAwaited || isJob) && restart.condition === 'any' ? { ...restart, condition: 'on-failure' } : restart,
+    update_config: isJob ? undefined : (deploy.update_config ?? updateOf(restart.condition)),
+  };
+}
+
+/** An update pauses when a new task exits, which is no fault of a service that is not meant to run forever. */
+function updateOf(restartCondition: string): Section | undefined {
+  return restartCondition === 'any' ? undefined : { failure_action: 'continue' };
+}
+
+function replicasOf(service: ProjectService): number {
+  return service.scale ?? service.deploy?.replicas ?? 1;
+}
+
+/** A service's mode can't change. One that doesn't restart runs once in either mode, so it keeps the mode that it has. */
+function modeOf(
+  { project, deployed }: Translation,
+  name: string,
+  { deploy }: ProjectService,
+  isAwaited: boolean,
+  condition: string,
+): string {
+  if (deploy?.mode && deploy.mode !== 'replicated') return deploy.mode;
+  const before = deployed.get(serviceName(project.name, name))?.spec.Mode;
+  const isJob = before?.ReplicatedJob ? isAwaited || condition !== 'any' : isAwaited && !before;
+  return isJob ? 'replicated-job' : 'replicated';
+}
+
+const conditions: Readonly<Record<string, string>> = { no: 'none', always: 'any', 'unless-stopped': 'any' };
+
+/** Without a policy, Compose restarts nothing. */
+function restartOf({ deploy, restart = 'no' }: ProjectService): Section & { condition: string } {
+  const [name = '', attempts] = restart.split(':');
+  const { condition = 'any', ...rest } = deploy?.restart_policy ?? {
+    condition: name,
+    max_attempts: attempts,
+  };
+  return { ...rest, condition: conditions[condition] ?? condition };
+}
+
+/** The compiler knows only the services of its file, but a dependency may have been deployed earlier. */
+function dependencyLabel(translation: Translation, name: string, service: ProjectService): Section {
+  const { project, allServices, deployed } = translation;
+  const dependencies = Object.entries(service.depends_on ?? {}).flatMap(([other, { condition, restart }]) => {
+    const isThere = Object.hasOwn(project.services, other) || deployed.has(serviceName(project.name, other));
+    if (!isThere || replicasOf(project.services[other] ?? allServices[other] ?? {}) === 0) return [];
+    // Compose sets `restart` itself for links, whose names keep working here.
+    if (restart && !service.links?.some((link) => link.split(':')[0] === other)) {
+      translation.warn(
+        ['services', name, 'depends_on', other, 'restart'],
+        `ignored: ${name} is not restarted when ${other} is updated; it has to reconnect itself`,
+      );
+    }
+    return [
+      {
+        service: serviceKey(project.name, other),
+        condition: (condition ?? 'service_started') as DependencyCondition,
+      },
+    ];
+  });
+  if (dependencies.length === 0) return {};
+  const label = optionLabel('dependsOn');
+  return {
+    [label]: [formatDependencies(dependencies), service.deploy?.labels?.[label] ?? []].flat().join(','),
+  };
+}
+
+/** Nodes report their architecture by the kernel's name for it. */
+const architectures: Readonly<Record<string, string>> = { amd64: 'x86_64', arm64: 'aarch64', arm: 'armv7l' };
+
+function placementOf(
+  translation: Translation,
+  name: string,
+  { deploy, platform }: ProjectService,
+): Section | undefined {
+  const [system = 'linux', architecture] = platform?.includes('/')
+    ? platform.split('/')
+    : ['linux', platform];
+  if (system !== 'linux') {
+    translation.refuse(
+      ['services', name, 'platform'],
+      'nodes run only Linux containers: use an image for Linux',
+    );
+  }
+  const { placement = {} } = deploy ?? {};
+  if (!architecture || architecture === 'linux')
+    return Object.keys(placement).length > 0 ? placement : undefined;
+  const constraint = `node.platform.arch == ${architectures[architecture] ?? architecture}`;
+  // project-mounts/ expects the constraint that it has added to be the last.
+  return { ...placement, constraints: [constraint, ...(placement.constraints ?? [])] };
+}
+
+/** The kernel's default, in microseconds. */
+const defaultCpuPeriod = 100_000;
+
+function resourcesOf(service: ProjectService): Section {
+  const { cpu_quota: quota = 0, cpu_period: period = defaultCpuPeriod, pids_limit: pids = 0 } = service;
+  const { limits, reservations } = service.deploy?.resources ?? {};
+  const devices = [...(reservations?.devices ?? []), ...(service.gpus ?? [])].map(deviceOf);
+  return {
+    limits: unlessEmpty({
+      cpus: service.cpus ?? (quota > 0 ? (quota / period).toFixed(3) : undefined),
+      memory: service.mem_limit,
+      pids: pids > 0 ? pids : undefined,
+      ...limits,
+    }),
+    reservations: unlessEmpty({
+      memory: service.mem_reservation,
+      ...reservations,
+      devices: devices.length > 0 ? devices : undefined,
+    }),
+  };
+}
+
+/** Compose prints `all` as -1. */
+function deviceOf({ count, ...device }: DeviceRequest): Section {
+  return { capabilities: ['gpu'], ...device, count: count === -1 ? 'all' : count };
+}
+
+function unlessEmpty(section: Section): Section | undefined {
+  return Object.values(section).some((value) => value !== undefined) ? section : undefined;
+}

@@ -1,0 +1,192 @@
+/** Translates a service of a project to a service of a stack file, and adds to its spec what stack files can't say. */
+import type { ContainerSpec, Mount, ServiceSpec, TaskSpec } from '../../objects/objects.ts';
+import { present } from '../scope.ts';
+import { deployOf } from './deploy.ts';
+import { connectionsOf } from './networks.ts';
+import {
+  anonymousVolumePrefix,
+  isAnonymous,
+  mapValues,
+  type Project,
+  type ProjectMount,
+  type ProjectService,
+  type Section,
+} from './project.ts';
+import type { Translation } from './translation.ts';
+
+/** Keys that Compose has resolved, that need nothing in a cluster, or that are translated to other keys. */
+const consumedKeys = new Set([
+  ...[
+    'attach',
+    'build',
+    'develop',
+    'env_file',
+    'expose',
+    'label_file',
+    'profiles',
+    'pull_policy',
+    'pull_refresh_after',
+  ],
+  ...['container_name', 'depends_on', 'links', 'network_mode', 'platform', 'restart', 'scale'],
+  ...['cpu_period', 'cpu_quota', 'cpus', 'gpus', 'mem_limit', 'mem_reservation', 'pids_limit'],
+  ...['dns_opt', 'group_add', 'mem_swappiness', 'memswap_limit'],
+]);
+
+/** Keys that affect neither data nor isolation, with what happens without them. */
+const ignoredKeys: Readonly<Record<string, string>> = {
+  annotations: 'containers of tasks have no annotations; set labels',
+  cpu_count: 'it is for Windows containers; set cpus',
+  cpu_percent: 'it is for Windows containers; set cpus',
+  cpu_shares: 'all tasks have the same weight; set cpus to limit a service',
+  domainname: 'the container has no domain name; write the full name in hostname',
+  mac_address: 'each task gets a MAC address of its own',
+  oom_kill_disable: 'the kernel may kill the container when memory runs out; set oom_score_adj',
+};
+
+/** What to do instead of keys that the compiler would ignore or doesn't know. It refuses further keys itself. */
+const refusedKeys: Readonly<Record<string, string>> = {
+  cgroup: "remove it, and set default-cgroupns-mode in the engines' daemon.json",
+  cgroup_parent: "remove it, and set cgroup-parent in the engines' daemon.json",
+  cpu_rt_period: 'remove it, and set cpus',
+  cpu_rt_runtime: 'remove it, and set cpus',
+  external_links: 'put both services on an external network, and set aliases there',
+  models: 'run the model as a service',
+  provider: 'run the program as a service with an image',
+  use_api_socket: 'mount /var/run/docker.sock, and pass the credentials as a secret',
+  userns_mode:
+    'remove it, and place the service on nodes whose engines have the userns-remap setting that it needs',
+};
+
+export function serviceOf(translation: Translation, name: string, service: ProjectService): Section {
+  checkImage(translation, name, service);
+  const passed = Object.entries(service).filter(([key, value]) => isPassedOn(translation, name, key, value));
+  return {
+    ...Object.fromEntries(passed),
+    ...commandOf(translation, name, service),
+    ...connectionsOf(translation, name, service),
+    deploy: deployOf(translation, name, service),
+    devices: service.devices?.map((one) =>
+      typeof one === 'string' ? one : `${one.source}:${one.target}:${one.permissions}`,
+    ),
+    // Agents would fill in templates, which Compose doesn't have.
+    environment:
+      service.environment &&
+      mapValues(service.environment, (value) => value?.replaceAll('{{', '{{"{{"}}') ?? null),
+    healthcheck: service.healthcheck?.disable ? { disable: true } : service.healthcheck,
+    security_opt: service.security_opt?.filter((option) => !/^no-new-privileges[:=]false$/.test(option)),
+    tmpfs: service.tmpfs?.map((entry) => entry.replace(execOption, '')),
+    // Compose leaves out limits of 0.
+    ulimits:
+      service.ulimits &&
+      mapValues(service.ulimits, (limit) =>
+        typeof limit === 'object' ? { soft: 0, hard: 0, ...limit } : limit,
+      ),
+    volumes: service.volumes?.map((mount) =>
+      isAnonymous(mount) ? { ...mount, source: anonymousVolume(translation.project, name, mount) } : mount,
+    ),
+  };
+}
+
+function isPassedOn(translation: Translation, name: string, key: string, value: unknown): boolean {
+  const path = ['services', name, key];
+  if (Object.hasOwn(ignoredKeys, key)) translation.warn(path, `ignored: ${ignoredKeys[key]}`);
+  else if (Object.hasOwn(refusedKeys, key))
+    translation.refuse(path, `is not supported in a cluster: ${refusedKeys[key]}`);
+  else if ((key === 'pid' || key === 'ipc') && /^(service|container):/.test(String(value))) {
+    translation.refuse(
+      path,
+      "a task can't share a namespace with another container: run both programs in one container",
+    );
+  } else return !consumedKeys.has(key) && !(key === 'runtime' && value === 'runc');
+  return false;
+}
+
+function checkImage(
+  translation: Translation,
+  name: string,
+  { build, image, pull_policy: policy }: ProjectService,
+): void {
+  const path = ['services', name];
+  const push = 'run `docker compose build --push`';
+  if (build && !image) {
+    translation.refuse(
+      [...path, 'build'],
+      `images are not built: set image to a name in a registry that the nodes reach, and ${push}`,
+    );
+  } else if (policy === 'never' || policy === 'build') {
+    translation.refuse(
+      [...path, 'pull_policy'],
+      'nodes always try to pull an image: push it to a registry that they reach, and remove this key',
+    );
+  } else if (build)
+    translation.warn(
+      [...path, 'build'],
+      `not built: the nodes pull ${image}; to deploy a change, ${push} first, and add --pull always`,
+    );
+}
+
+/** In a spec, an empty entrypoint means that of the image. */
+function commandOf(translation: Translation, name: string, { entrypoint, command }: ProjectService): Section {
+  if (entrypoint?.length !== 0) return { entrypoint: entrypoint ?? undefined, command: command ?? undefined };
+  if (!command?.length) {
+    translation.refuse(
+      ['services', name, 'entrypoint'],
+      "an empty entrypoint needs a command: set command to the image's command",
+    );
+  }
+  return { entrypoint: command ?? undefined, command: undefined };
+}
+
+/** Compose passes an anonymous volume on to the container that replaces another. For tasks, only a name does that. */
+function anonymousVolume(project: Project, name: string, mount: ProjectMount): string {
+  return `${anonymousVolumePrefix(project.name, name, mount)}{{.Task.Slot}}`;
+}
+
+/** The top-level volumes for the mounts without a source. */
+export function anonymousVolumesOf(project: Project): Section {
+  const names = Object.entries(project.services).flatMap(([name, { volumes = [] }]) =>
+    volumes.filter(isAnonymous).map((mount) => anonymousVolume(project, name, mount)),
+  );
+  return Object.fromEntries(names.map((name) => [name, { name }]));
+}
+
+const execOption = /(?<=[:,])exec(,|$)/;
+
+/** `spec` with the settings of `service` for which stack files have no key. */
+export function withProjectOnlySettings(spec: ServiceSpec, service: ProjectService): ServiceSpec {
+  const { ContainerSpec: container, Resources: resources } = spec.TaskTemplate;
+  const executable = (service.tmpfs ?? [])
+    .filter((entry) => execOption.test(entry))
+    .map((entry) => entry.split(':')[0]);
+  const withExec = (mount: Mount): Mount =>
+    mount.Type === 'tmpfs' && executable.includes(mount.Target)
+      ? { ...mount, TmpfsOptions: { ...mount.TmpfsOptions, Options: [['exec']] } }
+      : mount;
+  const swap = swapOf(service, resources?.Limits?.MemoryBytes);
+  const TaskTemplate = present<TaskSpec>({
+    ...spec.TaskTemplate,
+    Resources: Object.keys(swap).length > 0 ? { ...resources, ...swap } : resources,
+    ContainerSpec: present<ContainerSpec>({
+      ...container,
+      Groups: service.group_add,
+      DNSConfig: service.dns_opt ? { ...container.DNSConfig, Options: service.dns_opt } : container.DNSConfig,
+      Mounts: container.Mounts?.map(withExec),
+    }),
+  });
+  return { ...spec, TaskTemplate };
+}
+
+type Resources = NonNullable<TaskSpec['Resources']>;
+
+/** Compose's limit is for memory and swap together, and has no effect without a limit for memory. */
+function swapOf(
+  { memswap_limit: limit, mem_swappiness: swappiness }: ProjectService,
+  memoryBytes = 0,
+): Resources {
+  const total = Number(limit ?? 0);
+  const swapBytes = total < 0 ? -1 : Math.max(0, total - memoryBytes);
+  return present<Resources>({
+    SwapBytes: total !== 0 && memoryBytes > 0 ? swapBytes : undefined,
+    MemorySwappiness: swappiness === undefined ? undefined : Number(swappiness),
+  });
+}

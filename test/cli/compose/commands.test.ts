@@ -1,0 +1,210 @@
+/** The verbs of `shoal compose`, with the real Compose and a daemon with simulated containers. */
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: these are variables of compose files
+import assert from 'node:assert/strict';
+import { mkdirSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
+import { ApiClient } from '../../../cli/client/api-client.ts';
+import { ComposePlugin } from '../../../cli/commands/compose/compose-plugin.ts';
+import type { ListedTask } from '../../../cli/output/task-table.ts';
+import type { ListedVolume } from '../../../proto/api/volumes.ts';
+import type { Service } from '../../../proto/objects/objects.ts';
+import { TestDaemon } from '../clusters/daemon.ts';
+import { composeFolder, composeProgram, needsCompose } from './plugin.ts';
+import { ProjectFolder, shoalCompose } from './project-folder.ts';
+
+describe('shoal compose', function () {
+  this.timeout(120_000);
+  needsCompose();
+  let daemon: TestDaemon;
+  let client: ApiClient;
+  let project: ProjectFolder;
+
+  before(async () => {
+    daemon = await TestDaemon.start('node-1');
+    await daemon.out('swarm', 'init');
+    client = new ApiClient({ kind: 'unix', path: daemon.socket });
+  });
+  afterEach(() => project?.remove());
+  after(() => daemon?.destroy());
+
+  const compose = (line: string, env = {}) => shoalCompose(daemon.socket, project.path, line.split(' '), env);
+
+  async function out(line: string): Promise<string> {
+    const { status, stdout, stderr } = await compose(line);
+    assert.equal(status, 0, `${line}: ${stdout}\n${stderr}`);
+    return stdout.trim();
+  }
+
+  async function failure(line: string, env = {}): Promise<string> {
+    const { status, stderr } = await compose(line, env);
+    assert.notEqual(status, 0, line);
+    return stderr;
+  }
+
+  async function names(path: '/services' | '/swarm/volumes', stack: string): Promise<string[]> {
+    const all = await client.get<(Service | ListedVolume)[]>(path);
+    return all
+      .map((one) => ('Spec' in one ? one.Spec.Name : one.Name))
+      .filter((name) => name.startsWith(`${stack}_`))
+      .sort();
+  }
+
+  async function starts(service: string): Promise<number> {
+    return (await client.get<ListedTask[]>('/tasks', { filters: JSON.stringify({ service: [service] }) }))
+      .length;
+  }
+
+  it('deploys the plan of a directory with .env and an override, and keeps secrets out of the source', async () => {
+    project = new ProjectFolder('My.Shop', {
+      '.env': 'WORD="from env"\nTOKEN="hunter2\nA=b"\n',
+      'key.txt': 'hunter3',
+      'compose.yaml': {
+        services: {
+          web: { image: 'web', environment: { WORD: '${WORD:-default}' }, secrets: ['token', 'key'] },
+        },
+        secrets: { token: { environment: 'TOKEN' }, key: { file: 'key.txt' } },
+      },
+      'compose.override.yaml': { services: { web: { environment: { MORE: '1' } } } },
+    });
+    const plan = await compose('up --dry-run');
+    const version = /compose up (--plan-version \S+)/.exec(plan.stdout)?.[1];
+    assert.deepEqual([plan.stderr, await names('/services', 'myshop')], ['', []]);
+    assert.match(await failure(`up -d --scale web=2 ${version}`), /plan/);
+    assert.match(await out(`up -d ${version}`), /Creating service myshop_web/);
+    const { Spec } = await client.get<Service>('/services/myshop_web');
+    assert.deepEqual(Spec.TaskTemplate.ContainerSpec.Env, ['MORE=1', 'WORD=from env']);
+    assert.doesNotMatch(JSON.stringify(await client.get('/stacks/myshop')) + plan.stdout, /hunter/);
+    assert.equal(await out('up -d'), 'Nothing to change.');
+  });
+
+  it('reads variables and finds the project directory as Compose does', () => {
+    project = new ProjectFolder('found', {
+      '.env': "COMPOSE_FILE=sub/a.yml\nKEY='a$b\nC=d'\nEMPTY=",
+      'sub/a.yml': {},
+      'compose.yml': {},
+      'deep/file': '',
+    });
+    const [cwd, { PATH }] = [process.cwd(), process.env];
+    try {
+      process.env.PATH = composeFolder;
+      process.chdir(project.path);
+      const plugin = new ComposePlugin({});
+      assert.equal(plugin.directory(), join(project.path, 'sub'));
+      assert.deepEqual(plugin.variables(plugin.directory(), ['KEY', 'EMPTY', 'UNSET']), {
+        KEY: 'a$b\nC=d',
+        EMPTY: '',
+      });
+      process.chdir('deep');
+      assert.equal(plugin.directory(), project.path);
+    } finally {
+      process.chdir(cwd);
+      process.env.PATH = PATH;
+    }
+  });
+
+  it('changes only the named services, and removes only orphans', async () => {
+    const services = {
+      db: { image: 'db' },
+      web: { image: 'web', links: ['db:sql'] },
+      debug: { image: 'debug', profiles: ['debug'] },
+    };
+    project = new ProjectFolder('parts', {
+      'compose.yaml': { services: { ...services, old: { image: 'old' } } },
+    });
+    await out('up -d db');
+    assert.deepEqual(await names('/services', 'parts'), ['parts_db']);
+    assert.doesNotMatch(await out('--profile debug up -d'), /Updating/);
+    project.write('compose.yaml', { services });
+    assert.equal(await out('up -d --force-recreate web'), 'Updating service parts_web');
+    assert.deepEqual([await starts('parts_web'), await starts('parts_db')], [2, 1]);
+    assert.equal(await out('up -d --no-deps --remove-orphans web'), 'Removing service parts_old');
+    await daemon.out('stack', 'rollback', '-d', '--to', '3', 'parts');
+    assert.equal((await names('/services', 'parts')).length, 4);
+    project.write('compose.yaml', { services: { ...services, web: { image: 'web:2' } } });
+    assert.equal(await out('up -d --no-recreate'), 'Nothing to change.');
+    await out('down --remove-orphans');
+    assert.deepEqual(await names('/services', 'parts'), ['parts_debug']);
+    assert.match(await out('-p parts down'), /Removing network parts_default/);
+  });
+
+  it('starts exited services again, and shows replicas in ps and exec', async () => {
+    const depends_on = { migrate: { condition: 'service_completed_successfully' } };
+    project = new ProjectFolder('runs', {
+      'compose.yaml': {
+        services: {
+          migrate: { image: 'job:exit-0' },
+          once: { image: 'job:exit-0' },
+          'web.app': { image: 'web', depends_on },
+        },
+      },
+    });
+    for (const _ of [1, 2]) await out('up --wait --scale web.app=2');
+    assert.deepEqual(await Promise.all(['runs_migrate', 'runs_once', 'runs_web-app'].map(starts)), [2, 2, 2]);
+    assert.deepEqual((await out('ps -a --format {{.Service}},{{.State}},{{.Node}}')).split('\n'), [
+      'migrate,exited,node-1',
+      'once,exited,node-1',
+      'web.app,running,node-1',
+      'web.app,running,node-1',
+    ]);
+    assert.equal(await out('-p runs ps --services'), 'web.app');
+    assert.equal(await out('-p runs exec -T --index 2 web.app echo -d --detach=maybe'), '-d --detach=maybe');
+    assert.equal((await compose('-p runs exec -it web.app exit 7')).status, 7);
+    assert.match(await failure('-p runs exec migrate echo'), /service migrate is not running/);
+    assert.match(await failure('-p runs logs nope'), /stack runs has no service nope/);
+  });
+
+  it('fails instead of waiting for a service that will never start', async () => {
+    const depends_on = { migrate: { condition: 'service_completed_successfully' } };
+    project = new ProjectFolder('fails', {
+      'compose.yaml': {
+        services: {
+          app: { image: 'web', depends_on },
+          migrate: { image: 'job:exit-3' },
+          missing: { image: 'missing:1', restart: 'always' },
+          huge: { image: 'web', mem_reservation: '9000g' },
+        },
+      },
+    });
+    assert.match(await failure('up -d app'), /Error: service migrate: .*exit \(3\)/);
+    assert.match(await failure('up -d missing'), /Error: service missing: .*missing:1/);
+    assert.match(
+      await failure('up --wait --wait-timeout 1 huge'),
+      /not ready after 1 s.*\n.*insufficient memory/,
+    );
+  });
+
+  it('removes with down -v only the volumes that Compose would remove, and only when confirmed', async () => {
+    project = new ProjectFolder('data', {
+      'compose.yaml': {
+        services: { db: { image: 'db', volumes: ['own:/a', 'theirs:/b', '/anonymous'] } },
+        volumes: { own: {}, theirs: { external: true, name: 'data_theirs' } },
+      },
+    });
+    assert.match(await failure('up -d'), /no node has the external volume data_theirs/);
+    await daemon.out('volume', 'assign', 'data_theirs', 'node-1', '--empty');
+    await out('up -d');
+    const all = await names('/swarm/volumes', 'data');
+    assert.match(await failure('down -v'), /data_db_anonymous_1 \(on node-1.*data_own .*add --yes/s);
+    assert.deepEqual(await names('/services', 'data'), ['data_db']);
+    await out('down');
+    assert.deepEqual(await names('/swarm/volumes', 'data'), all);
+    await out('down -v --yes');
+    assert.deepEqual(
+      await names('/swarm/volumes', 'data'),
+      all.filter((name) => !/own|anonymous/.test(name)),
+    );
+    assert.equal(all.length, 3);
+  });
+
+  it('finds Compose as a plugin of the docker CLI, or says how to install it', async () => {
+    project = new ProjectFolder('plugin', {
+      'compose.yaml': { services: { web: { image: '${IMAGE:?set it}' } } },
+    });
+    assert.match(await failure('up', { PATH: project.path }), /needs Docker Compose.*docker-compose-plugin/);
+    mkdirSync(join(project.path, 'cli-plugins'));
+    symlinkSync(composeProgram, join(project.path, 'cli-plugins/docker-compose'));
+    const env = { PATH: join(composeFolder, '../../../usr/bin'), DOCKER_CONFIG: project.path };
+    assert.match(await failure('up', env), /can't read the project: .*IMAGE is missing a value: set it/);
+    assert.match(await failure('up --build'), /--build is not supported: run `docker compose build --push`/);
+  });
+});

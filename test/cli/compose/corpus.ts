@@ -1,0 +1,125 @@
+/**
+ * Plans each public project of the corpus with `shoal compose up --dry-run`, and counts the refusals by cause. It takes
+ * some minutes, so translation.test.ts runs it only on request:
+ *
+ *     SHOAL_COMPOSE_CORPUS=1 npx mocha --exit dist/test/cli/compose/translation.test.js
+ *
+ * A project is a directory with a file that Compose finds by itself. No file is edited. What its user would supply is
+ * made up: missing files, and external networks, volumes, secrets and configs.
+ */
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, dirname, extname, join } from 'node:path';
+import { ApiClient } from '../../../cli/client/api-client.ts';
+import { clusterName, type Project } from '../../../proto/compose/project/project.ts';
+import { corpus, whyNoCorpus } from '../../corpus.ts';
+import { TestDaemon } from '../clusters/daemon.ts';
+import { composeProgram } from './plugin.ts';
+import { shoalCompose } from './project-folder.ts';
+
+/** False when a file is missing outside of `root`, where nothing is written. */
+function supplyFiles(project: Project, root: string): boolean {
+  const data = [project.secrets, project.configs].flatMap((section) => Object.values(section ?? {}));
+  const files = data.flatMap(({ file }) => (typeof file === 'string' ? [file] : []));
+  if (files.some((path) => !path.startsWith(`${root}/`))) return false;
+  const mounted = Object.values(project.services)
+    .flatMap(({ volumes = [] }) => volumes)
+    .flatMap(({ type, source = '' }) => (type === 'bind' && source.startsWith(`${root}/`) ? [source] : []))
+    .filter((path) => /^\.(?!d$)[a-z]+$/.test(extname(path)));
+  for (const path of [...files, ...mounted].filter((one) => !existsSync(one))) {
+    mkdirSync(dirname(path), { recursive: true });
+    writeFileSync(path, 'made up\n');
+  }
+  return true;
+}
+
+/** Returns the paths by which the new objects are removed. */
+async function supplyExternals(client: ApiClient, project: Project): Promise<string[]> {
+  const paths: string[] = [];
+  for (const kind of ['networks', 'secrets', 'configs', 'volumes'] as const) {
+    const external = Object.values(project[kind] ?? {}).filter((one) => one.external);
+    for (const name of new Set(external.map((one) => one.name ?? ''))) {
+      if (kind === 'volumes') {
+        await client.post(`/swarm/volumes/${name}/assign`, { Node: 'node-1', Empty: true });
+        paths.push(`/swarm/volumes/${name}`);
+      } else if (!['host', 'bridge'].includes(name)) {
+        const body =
+          kind === 'networks' ? { Name: clusterName(name), Driver: 'overlay' } : { Name: name, Data: 'eA==' };
+        await client.post(`/${kind}/create`, body);
+        paths.push(`/${kind}/${body.Name}`);
+      }
+    }
+  }
+  return paths;
+}
+
+/** A line of a refusal without the names of its project. */
+function causeOf(line: string): string {
+  return line
+    .replace(/^services\.\S+\.(\w+): /, '$1: ')
+    .replace(/^(services|networks|secrets|configs)\.\S+: /, '$1: ')
+    .replace(/\S*\/\S*|"[^"]*"/g, '…')
+    .slice(0, 100);
+}
+
+async function planAll(root: string, daemon: TestDaemon): Promise<number> {
+  await daemon.out('swarm', 'init');
+  await daemon.out('swarm', 'update', '--allow-privileges', 'all');
+  const client = new ApiClient({ kind: 'unix', path: daemon.socket });
+  const files = readdirSync(root, { recursive: true, encoding: 'utf8' }).filter((path) =>
+    /^(docker-)?compose\.ya?ml$/.test(basename(path)),
+  );
+  const count = { unread: 0, unsupplied: 0, planned: 0, builds: 0, refused: 0 };
+  const causes = new Map<string, number>();
+  for (const folder of new Set(files.map(dirname).sort())) {
+    const cwd = join(root, folder);
+    const env = { HOME: join(root, 'home'), PWD: cwd };
+    const config = spawnSync(composeProgram, ['config', '--format', 'json'], { cwd, env, encoding: 'utf8' });
+    const project = config.status === 0 ? (JSON.parse(config.stdout) as Project) : undefined;
+    if (!project || !supplyFiles(project, root)) {
+      count[project ? 'unsupplied' : 'unread'] += 1;
+      continue;
+    }
+    const created = await supplyExternals(client, project);
+    const { status, stderr } = await shoalCompose(
+      daemon.socket,
+      cwd,
+      ['up', '--dry-run', '--no-resolve-image'],
+      env,
+    );
+    for (const path of created) await client.delete(path);
+    const needsBuild = Object.values(project.services).some(({ build, image }) => build && !image);
+    count[status === 0 ? 'planned' : needsBuild ? 'builds' : 'refused'] += 1;
+    if (status === 0 || needsBuild) continue;
+    const refusal = stderr.slice(stderr.indexOf('Error: ') + 'Error: '.length).trim();
+    console.log(`${folder}\n${refusal.replace(/^/gm, '    ')}`);
+    const cause = causeOf(refusal.split('\n')[0]!);
+    causes.set(cause, (causes.get(cause) ?? 0) + 1);
+  }
+  const share = count.planned / (count.planned + count.refused);
+  console.log(
+    `\nLeft out: ${count.unread} that Compose rejects, ${count.unsupplied} with files outside of the project.`,
+  );
+  console.log(
+    `Planned: ${count.planned}, which is ${(share * 100).toFixed(1)} % of those that need no build. Refused:`,
+  );
+  console.log(`${String(count.builds).padStart(4)}  a service has build and no image`);
+  for (const [cause, times] of [...causes].sort(([, a], [, b]) => b - a))
+    console.log(`${String(times).padStart(4)}  ${cause}`);
+  return share;
+}
+
+/** Prints the refusals. Returns the share that gave a plan, of the projects that need no build. */
+export async function planCorpus(): Promise<number> {
+  if (corpus === undefined) throw new Error(whyNoCorpus);
+  const root = mkdtempSync(join(tmpdir(), 'shoal-corpus-'));
+  const daemon = await TestDaemon.start('node-1');
+  try {
+    execFileSync('tar', ['-xf', join(corpus, 'public-compose.tar.xz'), '-C', root]);
+    return await planAll(root, daemon);
+  } finally {
+    await daemon.destroy();
+    rmSync(root, { recursive: true, force: true });
+  }
+}

@@ -1,0 +1,205 @@
+/** What the keys of a project become in a stack. The real Compose reads each project. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { tmpdir } from 'node:os';
+import { compileProject } from '../../../proto/compose/project/compile-project.ts';
+import type { Project } from '../../../proto/compose/project/project.ts';
+import { specsToDeploy } from '../../../proto/compose/project/redeploy.ts';
+import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import { exampleValues, expand } from '../../../proto/syntax/template.ts';
+import { planCorpus } from './corpus.ts';
+import { composeProgram, needsCompose } from './plugin.ts';
+
+function compile(services: Record<string, object>, rest: object = {}) {
+  const withImages = Object.entries(services).map(([name, one]) => [name, { image: 'app', ...one }]);
+  const input = JSON.stringify({ name: 'shop', services: Object.fromEntries(withImages), ...rest });
+  const output = execFileSync(composeProgram, ['-f', '-', 'config', '--format', 'json'], {
+    input,
+    cwd: tmpdir(),
+  });
+  const project = JSON.parse(String(output)) as Project;
+  const compiled = compileProject({
+    project,
+    allServices: project.services,
+    deployed: new Map(),
+    environment: {},
+    readFile: () => undefined,
+  });
+  const spec = (name: string) => compiled.services.find(({ Name }) => Name === `shop_${name}`)!;
+  return { ...compiled, spec, task: (name: string) => spec(name).TaskTemplate };
+}
+
+describe('the translation of a Compose project', () => {
+  needsCompose();
+
+  it('gives services the names that they have on a bridge, without a warning', () => {
+    const { networks, task, spec, warnings } = compile(
+      {
+        'db.main': {
+          container_name: 'shop-db',
+          expose: [5432],
+          networks: { 'back.end': { aliases: ['sql'] } },
+        },
+        web: { links: ['db.main:database'], networks: ['back.end'], restart: 'always' },
+      },
+      { networks: { 'back.end': { driver: 'bridge' } } },
+    );
+    assert.deepEqual(warnings, []);
+    assert.deepEqual(
+      networks.map((one) => [one.Name, one.DriverConfiguration.Name, one.Attachable]),
+      [['shop_back-end', 'overlay', true]],
+    );
+    assert.deepEqual(task('db-main').Networks, [
+      { Target: 'shop_back-end', Aliases: ['sql', 'db.main', 'shop-db', 'database', 'db-main'] },
+    ]);
+    assert.deepEqual(task('web').Networks?.[0]?.Aliases, ['web', 'shop-web-1']);
+    assert.equal(spec('web').Labels['shoal.depends-on'], 'db-main');
+  });
+
+  it('shortens names that are too long, and keeps them apart', () => {
+    const long = 'a'.repeat(70);
+    const names = compile({ [`${long}1`]: {}, [`${long}2`]: {} }).services.map(({ Name }) => Name);
+    assert.deepEqual([new Set(names).size, ...names.map(({ length }) => length)], [2, 63, 63]);
+  });
+
+  it('restarts only what Compose restarts, and runs an awaited service once', () => {
+    const { services } = compile({
+      a: { depends_on: { e: { condition: 'service_completed_successfully' } } },
+      b: { restart: 'unless-stopped', scale: 3 },
+      c: { restart: 'on-failure:2' },
+      d: { restart: 'no', deploy: { mode: 'global', restart_policy: { condition: 'any' } } },
+      e: { restart: 'always' },
+    });
+    assert.deepEqual(
+      services.map(({ Mode, TaskTemplate }) => [Mode, TaskTemplate.RestartPolicy]),
+      [
+        [{ Replicated: { Replicas: 1 } }, { Condition: 'none' }],
+        [{ Replicated: { Replicas: 3 } }, { Condition: 'any' }],
+        [{ Replicated: { Replicas: 1 } }, { Condition: 'on-failure', MaxAttempts: 2 }],
+        [{ Global: {} }, { Condition: 'any' }],
+        [{ ReplicatedJob: { MaxConcurrent: 1, TotalCompletions: 1 } }, { Condition: 'on-failure' }],
+      ],
+    );
+  });
+
+  it('obeys limits and the settings that stack files lack', () => {
+    const { task, spec, warnings } = compile({
+      web: {
+        ...{ mem_limit: '64m', memswap_limit: '96m', mem_reservation: '32m', cpus: 0.5, pids_limit: 9 },
+        ...{ group_add: ['audio'], dns_opt: ['ndots:2'], platform: 'linux/arm64', devices: ['/dev/fuse'] },
+        ...{ tmpfs: ['/run:exec,size=1m'], ulimits: { core: 0 }, entrypoint: [], command: 'sleep 1' },
+      },
+    });
+    assert.deepEqual(warnings, []);
+    const { Resources, Placement, ContainerSpec } = task('web');
+    assert.deepEqual(Resources, {
+      Limits: { NanoCPUs: 5e8, MemoryBytes: 2 ** 26, Pids: 9 },
+      Reservations: { MemoryBytes: 2 ** 25 },
+      SwapBytes: 2 ** 25,
+    });
+    assert.deepEqual(Placement, { Constraints: ['node.platform.arch == aarch64'] });
+    const { Image: _image, Labels: _labels, ...container } = ContainerSpec;
+    assert.deepEqual(container, {
+      Command: ['sleep', '1'],
+      Groups: ['audio'],
+      DNSConfig: { Options: ['ndots:2'] },
+      Mounts: [{ Type: 'tmpfs', Target: '/run', TmpfsOptions: { SizeBytes: 2 ** 20, Options: [['exec']] } }],
+      Ulimits: [{ Name: 'core', Hard: 0, Soft: 0 }],
+    });
+    assert.equal(spec('web').Labels['shoal.devices'], '/dev/fuse:/dev/fuse:rwm');
+  });
+
+  it('keeps dollars and braces in values as they are', () => {
+    const { Env = [] } = compile({ web: { environment: ['A$$=$$x $$$$ {{.y}} {{{'] } }).task(
+      'web',
+    ).ContainerSpec;
+    assert.equal(expand(Env[0]!, exampleValues({ Name: 'web', Labels: {} })), 'A$=$x $$ {{.y}} {{{');
+  });
+
+  it('publishes no more than Compose does', () => {
+    const { spec, task } = compile(
+      {
+        local: { ports: ['127.0.0.1:5432:5432', '8000-8002:80'] },
+        host: { network_mode: 'host', ports: ['81:81'] },
+        sealed: { network_mode: 'none' },
+        inner: { networks: ['inner'], ports: ['82:82'] },
+      },
+      { networks: { inner: { internal: true } } },
+    );
+    assert.deepEqual(
+      spec('local').EndpointSpec?.Ports?.map(({ PublishedPort }) => PublishedPort),
+      [5432, 8000],
+    );
+    assert.deepEqual([spec('host').EndpointSpec, spec('inner').EndpointSpec], [undefined, undefined]);
+    assert.deepEqual(
+      [task('host').Networks, task('sealed').Networks],
+      [[{ Target: 'host' }], [{ Target: 'none' }]],
+    );
+  });
+
+  it('names an anonymous volume, so that its data outlives an update', () => {
+    const { Mounts } = compile({ db: { volumes: ['/var/lib/db'] } }).task('db').ContainerSpec;
+    assert.equal(Mounts?.[0]?.Source, 'shop_db_var-lib-db_{{.Task.Slot}}');
+  });
+
+  it('refuses all that it can’t do at once, each with its place', () => {
+    const services = {
+      built: { image: undefined, build: '.' },
+      client: { network_mode: 'service:dns', pid: 'service:dns' },
+      dns: { networks: { lan: { ipv4_address: '10.9.0.2' } }, userns_mode: 'host', volumes_from: ['built'] },
+      user: { dns: '10.9.0.2', pull_policy: 'never' },
+    };
+    const networks = {
+      lan: { driver: 'macvlan' },
+      default: { driver_opts: { 'com.docker.network.bridge.enable_icc': 'false' } },
+    };
+    assert.throws(
+      () => compile(services, { networks }),
+      ({ message }: Error) => {
+        assert.deepEqual(
+          message
+            .split('\n')
+            .map((line) => line.split(': ')[0])
+            .sort(),
+          [
+            'networks.default.driver_opts.com.docker.network.bridge.enable_icc',
+            'networks.lan.driver',
+            'services.built.build',
+            'services.client.network_mode',
+            'services.client.pid',
+            'services.dns.networks.lan.ipv4_address',
+            'services.dns.userns_mode',
+            'services.dns.volumes_from',
+            'services.user.pull_policy',
+          ],
+        );
+        return true;
+      },
+    );
+    assert.throws(() => compile({ 'a.b': {}, 'a-b': {} }), /a-b and a\.b both become a-b in the cluster/);
+  });
+
+  it('keeps the digest of a service that is not to be pulled, unless its tag has changed', () => {
+    const { services } = compile({ db: { image: 'db:1' }, new: { image: 'new:2' }, web: { image: 'web:1' } });
+    const pinned = (spec: ServiceSpec): ServiceSpec => {
+      const Image = `${spec.TaskTemplate.ContainerSpec.Image.replace(':2', ':1')}@sha256:0`;
+      return { ...spec, TaskTemplate: { ...spec.TaskTemplate, ContainerSpec: { Image } } };
+    };
+    const deployed = new Map(services.map((spec) => [spec.Name, { spec: pinned(spec), hasExited: false }]));
+    const specs = specsToDeploy(services, deployed, {
+      recreate: () => 'changed',
+      keepsImage: (name) => name !== 'shop_web',
+      removes: () => false,
+    });
+    assert.deepEqual(
+      specs.map((spec) => spec.TaskTemplate.ContainerSpec.Image),
+      ['db:1@sha256:0', 'new:2', 'web:1'],
+    );
+  });
+
+  if (process.env.SHOAL_COMPOSE_CORPUS) {
+    it('plans at least 95 % of the public projects that need no build', async () => {
+      assert.ok((await planCorpus()) >= 0.95);
+    }).timeout(0);
+  }
+});
