@@ -16,7 +16,13 @@ import { ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, type Timer } from '../../proto/runtime/runtime.ts';
 import type { AttachmentRequests } from './bridge/container-attachments.ts';
 import type { KernelRules } from './capability-probe.ts';
-import { type DesiredDataPlane, emptyDataPlane, type ReadyNetwork, withUpdate } from './desired-state.ts';
+import {
+  type DesiredDataPlane,
+  emptyDataPlane,
+  portKey,
+  type ReadyNetwork,
+  withUpdate,
+} from './desired-state.ts';
 import { type DnsResponder, DnsServer } from './dns/dns-server.ts';
 import { HostGuard } from './host/host-guard.ts';
 import type { Kernel } from './kernel/kernel.ts';
@@ -29,7 +35,6 @@ import { type EncryptionKind, WireguardKeyring } from './overlay/wireguard-keys.
 import { openFirewall } from './plan-executor.ts';
 import { reportedProblems, withDurations } from './problem-report.ts';
 import { ProgrammingLatency } from './programming-latency.ts';
-import { portKey } from './proxy/port-reservations.ts';
 import type { PlanOptions } from './reconcile-plan.ts';
 import { DataPlaneReconciler, type EngineNetworks, periodMs } from './reconciler.ts';
 import { RuleUpdates } from './rule-updates.ts';

@@ -48,6 +48,25 @@ export interface PublishedPort {
   readonly protocol: 'tcp' | 'udp';
   readonly targetPort: number;
   readonly publishedPort: number;
+  /** The host's address on which it answers; absent: all. A port with several addresses is listed once for each. */
+  readonly address?: string;
+}
+
+/** What a port needs of the host. */
+export type HostPort = Pick<PublishedPort, 'protocol' | 'publishedPort' | 'address'>;
+
+/** `tcp/8080`, or `tcp/8080 on 127.0.0.1`. */
+export function portKey({ protocol, publishedPort, address }: HostPort): string {
+  return `${protocol}/${publishedPort}${onAddress(address)}`;
+}
+
+/** `port 8080/tcp`, or `port 8080/tcp on 127.0.0.1`. */
+export function portName({ protocol, publishedPort, address }: HostPort): string {
+  return `port ${publishedPort}/${protocol}${onAddress(address)}`;
+}
+
+function onAddress(address: string | undefined): string {
+  return address === undefined ? '' : ` on ${address}`;
 }
 
 export interface Endpoint {
@@ -194,11 +213,12 @@ function serviceOf(wire: OverlayService): DesiredService {
       virtualAddresses: network.virtual_addresses ?? [],
       aliases: network.aliases ?? [],
     })),
-    ports: (wire.ports ?? []).map((port) => ({
+    ports: [...(wire.ports ?? []), ...(wire.bound_ports ?? [])].map((port) => ({
       name: port.name ?? '',
       protocol: port.protocol === 'udp' ? 'udp' : 'tcp',
       targetPort: port.target_port ?? 0,
       publishedPort: port.published_port ?? 0,
+      ...(port.address ? { address: port.address } : {}),
     })),
     endpoints: (wire.endpoints ?? []).map(endpointOf),
     options: wire.options ?? {},

@@ -1,8 +1,7 @@
 /** Turns what failed on a node into the problems that it reports to the managers. Pure. */
 import type { EndpointsProblem } from '../../proto/generated/shoal/v1/EndpointsProblem.ts';
-import type { DesiredDataPlane } from './desired-state.ts';
+import { type DesiredDataPlane, portKey } from './desired-state.ts';
 import type { Problem } from './network-readiness.ts';
-import { portKey } from './proxy/port-reservations.ts';
 import { meshProblems } from './proxy/proxied-ports.ts';
 
 /** A failure that the first retry repairs must not change where tasks are placed. */
@@ -25,14 +24,18 @@ export function withDurations(
   });
 }
 
-/** `refusedPorts`: `tcp/8080` → why the node can't publish it. Problems that block tasks come first: managers keep only 100. */
+/** `refusedPorts`: portKey → why the node can't publish it. Problems that block tasks come first: managers keep only 100. */
 export function reportedProblems(
   desired: DesiredDataPlane,
   problems: readonly Problem[],
   refusedPorts: ReadonlyMap<string, string>,
 ): EndpointsProblem[] {
-  const serviceOf = (key: string) =>
-    desired.services.find(({ ports }) => ports.some((port) => portKey(port) === key))?.id ?? '';
+  const ofPorts = desired.services.flatMap(({ id, ports }) =>
+    ports.flatMap((port) => {
+      const message = refusedPorts.get(portKey(port));
+      return message ? [{ message, service_id: id, port: `${port.protocol}/${port.publishedPort}` }] : [];
+    }),
+  );
   return [
     ...problems
       .toSorted((a, b) => Number(b.blocksTasks ?? false) - Number(a.blocksTasks ?? false))
@@ -41,7 +44,7 @@ export function reportedProblems(
         network_id: networkId,
         ...(blocksTasks ? { blocks_tasks: true } : {}),
       })),
-    ...[...refusedPorts].map(([port, message]) => ({ message, service_id: serviceOf(port), port })),
+    ...ofPorts,
     ...meshProblems(desired).map(({ serviceId, message }) => ({ message, service_id: serviceId })),
   ];
 }

@@ -10,14 +10,14 @@ import type { DataPlaneMetrics } from '../../proto/networks/data-plane.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
 import type { SendReport } from './data-plane.ts';
-import { type DesiredDataPlane, emptyDataPlane, withUpdate } from './desired-state.ts';
+import { type DesiredDataPlane, emptyDataPlane, portKey, withUpdate } from './desired-state.ts';
 import type { KernelCounters } from './nftables/kernel-counters.ts';
 import { ProgrammingLatency } from './programming-latency.ts';
 import { proxiedPorts, proxyProblems, type ServiceProblem } from './proxy/proxied-ports.ts';
 import { TcpProxy } from './proxy/tcp-proxy.ts';
 import { StateFile } from './state-file.ts';
 
-/** How often it retries ports that another program has. */
+/** How often it retries ports that another program has, or whose address the host lacks. */
 const periodMs = 30_000;
 
 export interface ProxyDataPlaneOptions {
@@ -42,6 +42,7 @@ export class ProxyDataPlane {
   #change: Promise<void> = Promise.resolve();
   #isChangeQueued = false;
   #hasApplied = false;
+  #hasClosedPorts = false;
   #timer: Timer | undefined;
   #isStopped = false;
 
@@ -148,12 +149,13 @@ export class ProxyDataPlane {
     const nodeId = this.#options.nodeId();
     const refused = await this.#proxy.become(proxiedPorts(desired, nodeId));
     const ofPorts = desired.services.flatMap(({ id, ports }) =>
-      ports.flatMap(({ protocol, publishedPort }) => {
-        const message = protocol === 'tcp' ? refused.get(publishedPort) : undefined;
+      ports.flatMap((port) => {
+        const message = refused.get(portKey(port));
         return message === undefined ? [] : [{ serviceId: id, message }];
       }),
     );
     this.#problems = [...ofPorts, ...proxyProblems(desired, nodeId)];
+    this.#hasClosedPorts = refused.size > 0;
     this.#hasApplied = true;
     this.#revision = desired.revision;
     this.#latency.programmed(desired.revision);
@@ -163,7 +165,7 @@ export class ProxyDataPlane {
 
   #scheduleRetry(): void {
     this.#timer = this.#options.clock.after(periodMs, () => {
-      if (this.#problems.length > 0) void this.#update();
+      if (this.#hasClosedPorts) void this.#update();
       this.#scheduleRetry();
     });
   }

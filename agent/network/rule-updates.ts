@@ -93,9 +93,9 @@ export class RuleUpdates {
     return this.#confirmed;
   }
 
-  /** Takes a port that another program has soon after it is released. */
+  /** Takes a port soon after another program releases it, or the host gets its address. */
   #watchPorts(): void {
-    if (this.#rules.refusedPorts.size === 0 || this.#portTimer !== undefined || this.#isStopped) return;
+    if (!this.#rules.hasClosedPorts || this.#portTimer !== undefined || this.#isStopped) return;
     this.#portTimer = this.#options.clock.after(portRetryMs, async () => {
       const isOneFree = await this.#rules.retryPorts();
       this.#portTimer = undefined;

@@ -8,9 +8,30 @@ import { join } from 'node:path';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
 import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
-import type { DesiredDataPlane } from './desired-state.ts';
+import type { DesiredDataPlane, DesiredService, PublishedPort } from './desired-state.ts';
 
 const gatherMs = 500;
+
+/** After a downgrade, an agent of 0.2.0 would open everything in `ports` on all addresses. */
+interface StoredState extends DesiredDataPlane {
+  readonly services: readonly (DesiredService & { readonly boundPorts?: readonly PublishedPort[] })[];
+}
+
+function toStored(state: DesiredDataPlane): StoredState {
+  const services = state.services.map((service) => {
+    const boundPorts = service.ports.filter(({ address }) => address !== undefined);
+    if (boundPorts.length === 0) return service;
+    return { ...service, ports: service.ports.filter(({ address }) => address === undefined), boundPorts };
+  });
+  return { ...state, services };
+}
+
+function fromStored(state: StoredState): DesiredDataPlane {
+  const services = state.services.map(({ boundPorts, ...service }) =>
+    boundPorts ? { ...service, ports: [...service.ports, ...boundPorts] } : service,
+  );
+  return { ...state, services };
+}
 
 export interface StateFileOptions {
   /** The directory of network.json: <data-dir>/agent. */
@@ -37,9 +58,10 @@ export class StateFile {
   }
 
   /** The saved state; undefined when there is none or it can't be read, which is logged. */
-  read(): Promise<DesiredDataPlane | undefined> {
+  async read(): Promise<DesiredDataPlane | undefined> {
     const consequence = 'the networks are set up when a manager answers';
-    return readRebuildableJsonFile(this.#file, this.#options.log, consequence);
+    const stored = await readRebuildableJsonFile<StoredState>(this.#file, this.#options.log, consequence);
+    return stored && fromStored(stored);
   }
 
   /** Saves `desired` after a short delay. */
@@ -72,7 +94,7 @@ export class StateFile {
     const state = this.#latest;
     if (state === undefined || state.revision === this.#writtenRevision) return;
     try {
-      await writeJsonFile(this.#file, state, { flush: false });
+      await writeJsonFile(this.#file, toStored(state), { flush: false });
       this.#writtenRevision = state.revision;
       this.#problem = undefined;
     } catch (error) {

@@ -2,15 +2,10 @@
  * The flags of `service create` and `service update` that may be given several times, as data: how values
  * are added to a spec (`--NAME`, `--NAME-add`) and removed from it (`--NAME-rm`).
  */
+
 import { posix } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import type {
-  ContainerSpec,
-  GenericResource,
-  Mount,
-  PortConfig,
-  ServiceSpec,
-} from '../../proto/objects/objects.ts';
+import type { ContainerSpec, GenericResource, Mount, ServiceSpec } from '../../proto/objects/objects.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import { UsageError } from '../usage-error.ts';
 import {
@@ -22,8 +17,9 @@ import {
 } from './address-parsers.ts';
 import { envEntry } from './environment.ts';
 import { parseMount } from './mount-parser.ts';
+import { withoutPublished, withPublished } from './publish-flag.ts';
 import { withContainer, withPlacement, withReservations } from './service-flags.ts';
-import { parseGenericResource, parseLabels, parseNamed, parsePublish, parseUlimit } from './value-parsers.ts';
+import { parseGenericResource, parseLabels, parseNamed, parseUlimit } from './value-parsers.ts';
 
 type Change = (
   spec: ServiceSpec,
@@ -229,22 +225,6 @@ function resourcesOf(spec: ServiceSpec): GenericResource[] {
   return spec.TaskTemplate.Resources?.Reservations?.GenericResources ?? [];
 }
 
-const portKey = (port: PortConfig): string =>
-  `${port.TargetPort}/${port.Protocol ?? 'tcp'}/${port.PublishedPort ?? ''}`;
-
-/** What tells the ports that `--publish-rm value` removes. A target port alone means its ports in host mode, too. */
-function portFilter(value: string): (port: PortConfig) => boolean {
-  const named = parsePublish(value);
-  const isTarget = /^\d+(?:\/\w+)?$/.test(value);
-  return ({ TargetPort, Protocol = 'tcp', PublishMode = 'ingress' }) =>
-    named.some(
-      (one) =>
-        TargetPort === one.TargetPort &&
-        Protocol === one.Protocol &&
-        (isTarget || PublishMode === one.PublishMode),
-    );
-}
-
 /** `/data/` and `/data` are the same place. */
 const placeOf = (path: string): string => posix.normalize(`${path}/`);
 const targetOf = ({ Target }: Mount): string => placeOf(Target);
@@ -254,20 +234,10 @@ const attachmentFlags: ListFlag[] = [
     name: 'publish',
     short: '-p',
     argument: '<port>',
-    description: 'published ports, e.g. mode=host,target=80,published=8080',
+    description: 'published ports, e.g. 8080:80, 127.0.0.1:8080:80 or mode=host,target=80,published=8080',
     removes: 'target port',
-    add: (spec, values) => ({
-      ...spec,
-      EndpointSpec: {
-        ...spec.EndpointSpec,
-        Ports: merged(spec.EndpointSpec?.Ports, values.flatMap(parsePublish), portKey),
-      },
-    }),
-    remove: (spec, values) => {
-      const gone = values.map(portFilter);
-      const Ports = (spec.EndpointSpec?.Ports ?? []).filter((port) => !gone.some((isGone) => isGone(port)));
-      return { ...spec, EndpointSpec: { ...spec.EndpointSpec, Ports } };
-    },
+    add: withPublished,
+    remove: withoutPublished,
   },
   {
     name: 'mount',

@@ -1,16 +1,11 @@
 /** Parses the values of flags: durations, sizes, ports, key=value lists and others. Pure; errors are UsageErrors with the value. */
 import { mostPorts } from '../../proto/networks/published-ports.ts';
-import type {
-  FileTarget,
-  GenericResource,
-  NetworkAttachmentConfig,
-  PortConfig,
-} from '../../proto/objects/objects.ts';
+import type { FileTarget, GenericResource, NetworkAttachmentConfig } from '../../proto/objects/objects.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
 import { splitWords } from '../../proto/syntax/command-line.ts';
 import { parseDuration as readDuration } from '../../proto/syntax/duration.ts';
 import { splitKeyValue, splitLabel } from '../../proto/syntax/key-value.ts';
-import { parsePorts } from '../../proto/syntax/port-syntax.ts';
+import { type AddressedPort, parseHostIp, parsePorts } from '../../proto/syntax/port-syntax.ts';
 import { parseBytes as readBytes, parseCpus as readCpus } from '../../proto/syntax/quantity.ts';
 import { UsageError } from '../usage-error.ts';
 
@@ -139,20 +134,14 @@ function parsePort(text: string, what: string): number {
   return port;
 }
 
-/** Ports of `8080:80[/udp]`, `80`, ranges of both, or `mode=host,target=80,published=8080,protocol=tcp`. */
-export function parsePublish(text: string): PortConfig[] {
+/** Ports of `[127.0.0.1:]8080:80[/udp]`, `80`, ranges of both, or `mode=host,target=80,published=8080,protocol=tcp,host_ip=::1`. */
+export function parsePublish(text: string): AddressedPort[] {
   if (text.includes('=')) return [parseLongPublish(text, `--publish ${text}`)];
-  const plain = text.replace(/(?<=\d)\/$/, '');
-  const ports = readFlag(plain, '--publish', (short) => parsePorts(short, mostPorts));
-  const hostIp = ports[0]?.HostIP;
-  if (hostIp === undefined) return ports;
-  throw refuse(
-    `--publish ${text}: a service publishes its ports on all addresses of a node; leave out ${hostIp}`,
-  );
+  return readFlag(text.replace(/(?<=\d)\/$/, ''), '--publish', (short) => parsePorts(short, mostPorts));
 }
 
-function parseLongPublish(text: string, what: string): PortConfig {
-  const port: PortConfig = { Protocol: 'tcp', TargetPort: 0, PublishMode: 'ingress' };
+function parseLongPublish(text: string, what: string): AddressedPort {
+  const port: AddressedPort = { Protocol: 'tcp', TargetPort: 0, PublishMode: 'ingress' };
   for (const [field, given] of parseFields(text)) {
     const value = given.toLowerCase();
     if (field === 'target') port.TargetPort = parsePort(value, what);
@@ -161,6 +150,7 @@ function parseLongPublish(text: string, what: string): PortConfig {
     else if (field === 'published') port.PublishedPort = parsePort(value, what);
     else if (field === 'protocol') port.Protocol = parseChoice(value, what, ['tcp', 'udp', 'sctp'] as const);
     else if (field === 'mode') port.PublishMode = parseChoice(value, what, ['ingress', 'host'] as const);
+    else if (field === 'host_ip') port.HostIP = readFlag(value, '--publish', parseHostIp);
     else throw unknownField('--publish', text, field);
   }
   if (port.TargetPort === 0) throw refuse(`${what}: target is missing`);

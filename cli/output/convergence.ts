@@ -2,8 +2,10 @@
  * The progress of a service: which of its slots run what they should, what prevents the others, and whether it can
  * still converge. Pure: service, tasks and nodes in, progress out.
  */
+
 import { blockingProblem, whyUnpublished } from '../../proto/networks/node-problems.ts';
-import { isIngressPort, portKey } from '../../proto/networks/published-ports.ts';
+import { addressedPorts } from '../../proto/networks/port-addresses.ts';
+import { isIngressPort } from '../../proto/networks/published-ports.ts';
 import type { ClusterNode, Service } from '../../proto/objects/objects.ts';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../proto/options/placement-constraint.ts';
@@ -98,9 +100,9 @@ export function whyUnreachable(
     if (problem)
       return `the tasks are running, but on node ${node.Description.Hostname || node.ID}, ${problem.Message}`;
   }
-  const reason = (service.Endpoint.Ports ?? [])
+  const reason = addressedPorts(service)
     .filter(isIngressPort)
-    .map((port) => whyUnpublished(nodes, service.ID, portKey(port), networks))
+    .map((port) => whyUnpublished(nodes, service.ID, port, networks))
     .find((one) => one !== undefined);
   return reason && `the tasks are running, but ${reason}`;
 }

@@ -11,6 +11,7 @@
 
 import { dataPlaneOf, hasRoutingMesh } from '../../proto/networks/data-plane.ts';
 import { blockingProblem } from '../../proto/networks/node-problems.ts';
+import { hasPortAddresses } from '../../proto/networks/port-addresses.ts';
 import { needsIngress } from '../../proto/networks/published-ports.ts';
 import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, NetworkAttachment, Service, Task } from '../../proto/objects/objects.ts';
@@ -156,11 +157,12 @@ function keysFor(event: StoreEvent, view: View): string[] {
 }
 
 /**
- * Whether a service is the first one that publishes a port in ingress mode. From then on every node with a routing
- * mesh needs an address on the ingress network.
+ * Whether a service is the first one that publishes a port in ingress mode or on an address. From then on every node
+ * with a routing mesh needs an address on the ingress network.
  */
 function isFirstIngressService(service: Service, previous: Service | undefined, view: View): boolean {
-  if (!needsIngress(service.Spec) || (previous && needsIngress(previous.Spec))) return false;
+  const needsMesh = ({ Spec }: Service) => needsIngress(Spec) || hasPortAddresses(Spec);
+  if (!needsMesh(service) || (previous && needsMesh(previous))) return false;
   return view.find('service', 'ingress', 'true').length === 1;
 }
 

@@ -8,6 +8,7 @@
 
 import type { AssignmentChange__Output as WireChange } from '../../proto/generated/docker/swarmkit/v1/AssignmentChange.ts';
 import type { AssignmentsMessage__Output as WireAssignments } from '../../proto/generated/docker/swarmkit/v1/AssignmentsMessage.ts';
+import { obeysAddresses } from '../../proto/networks/node-addresses.ts';
 import type { ConfigId, NodeId, SecretId, TaskId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
 import { isTerminal, taskStateRank } from '../../proto/objects/task-state.ts';
@@ -123,6 +124,7 @@ export class AssignmentSet {
       cluster: view.cluster(),
       network: (networkId) => view.get('network', networkId),
       volumes: checksVolumes ? volumesToCheck(view, task) : [],
+      obeysAddresses: node !== undefined && obeysAddresses(node),
     });
     const sent = node !== undefined && isStockEngine(node) ? forStockEngine(message) : message;
     changes.tasks.push({ assignment: { task: sent, item: 'task' }, action: 'UPDATE' });

@@ -2,6 +2,7 @@
  * Filters: tests of a node for a task, each with the explanation for users when no node passes it. A filter that does
  * not apply to a task is skipped.
  */
+
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import type { GenericResource, Mount, Platform, ServiceSpec } from '../../proto/objects/objects.ts';
 import { type AgentCapability, hasCapability } from '../../proto/options/agent-capabilities.ts';
@@ -15,6 +16,7 @@ import {
 import { privilegesOf } from '../../proto/options/privilege-grants.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
+import { portAddresses } from './address-filter.ts';
 import type { NodeFilter, PlacementRequest } from './filter-types.ts';
 import {
   locality,
@@ -34,6 +36,7 @@ const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | und
   isolation,
   plugins,
   privilegedAgent,
+  portAddresses,
   routingMesh,
   meshProtocols,
   locality,

@@ -4,7 +4,7 @@
  * addresses, or a spec. Out: the other of the two.
  */
 import type { Labels, PortConfig, Service, ServiceSpec } from '../objects/objects.ts';
-import { ShoalError } from '../runtime/errors.ts';
+import { messageOf, ShoalError } from '../runtime/errors.ts';
 import { groupBy } from '../runtime/grouping.ts';
 import { isIpv6 } from '../syntax/ip-address.ts';
 import { type AddressedPort, parsePorts } from '../syntax/port-syntax.ts';
@@ -39,23 +39,32 @@ function entryKey({ PublishedPort, TargetPort, Protocol = 'tcp' }: PortConfig): 
   return `${PublishedPort || ''}:${TargetPort}/${Protocol}`;
 }
 
-/** The entries of the label's value. Throws 'invalid-argument'. */
-export function parsePortAddresses(value: string): AddressedPort[] {
+/** The entries of the label. Throws 'invalid-argument'. */
+function entriesOf({ Labels }: Spec): AddressedPort[] {
   const entries = new Map<string, AddressedPort>();
-  for (const text of value.split(',')) {
-    for (const port of parsePorts(text.trim(), mostPorts)) {
-      if (isWildcard(port.HostIP)) throw invalid(`the label ${portAddressesLabel} has no address in ${text}`);
-      entries.set(addressedPortText(port), port);
-    }
-    if (entries.size > mostPorts)
-      throw invalid(`a service can have at most ${mostPorts} ports with an address`);
+  let count = 0;
+  for (const text of Labels?.[portAddressesLabel]?.split(',') ?? []) {
+    const ports = parseEntry(text.trim());
+    count += ports.length;
+    if (count > mostPorts) throw invalid(`a service can have at most ${mostPorts} ports with an address`);
+    for (const port of ports) entries.set(addressedPortText(port), port);
   }
   return [...entries.values()];
 }
 
-function entriesOf({ Labels }: Spec): AddressedPort[] {
-  const value = Labels?.[portAddressesLabel];
-  return value === undefined ? [] : parsePortAddresses(value);
+function parseEntry(text: string): AddressedPort[] {
+  const refusal = (why: string) =>
+    invalid(
+      `the label ${portAddressesLabel} must be a comma-separated list of ADDRESS:[PUBLISHED]:TARGET[/PROTOCOL]: ${why}`,
+    );
+  let ports: AddressedPort[];
+  try {
+    ports = parsePorts(text, mostPorts);
+  } catch (error) {
+    throw refusal(messageOf(error));
+  }
+  if (isWildcard(ports[0]?.HostIP)) throw refusal(`${JSON.stringify(text)} names no single address`);
+  return ports;
 }
 
 export function hasPortAddresses({ Labels }: Spec): boolean {
@@ -107,7 +116,7 @@ export function boundByEngine(spec: Spec, reported: readonly PortConfig[]): Addr
   return [...withAddresses(spec, ports.get(true) ?? []), ...forProxy];
 }
 
-/** Throws 'invalid-argument' for an entry of the label that names no port: the port that was meant would be public. */
+/** Throws 'invalid-argument' for a malformed label, and for an entry that names no port: the port that was meant would be public. */
 export function checkPortAddresses(spec: Spec): void {
   const keys = new Set(spec.EndpointSpec?.Ports?.map(entryKey));
   const stray = entriesOf(spec).find((entry) => !keys.has(entryKey(entry)));

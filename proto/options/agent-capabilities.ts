@@ -16,6 +16,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `maintenance`: checks its host for `shoal doctor`, and follows the cleanup policy
  * - `network-probes`: sends DNS queries and connections from its tasks' networks, and reads its host's firewall
  * - `volumes`: reports its engine's volumes, and checks them before a task starts
+ * - `port-addresses`: publishes ports on single addresses of its host
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -24,6 +25,7 @@ export const agentCapabilities = [
   'maintenance',
   'network-probes',
   'volumes',
+  'port-addresses',
 ] as const;
 export type AgentCapability = (typeof agentCapabilities)[number];
 

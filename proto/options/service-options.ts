@@ -52,6 +52,8 @@ export interface ServiceOptions {
    * on all nodes, with the client's address in a header.
    */
   readonly ingress: (typeof ingressModes)[number];
+  /** The published ports that answer only on certain addresses; port-addresses.ts reads and checks them. */
+  readonly publishAddresses: string | undefined;
   /** What its tasks wait for before they start. */
   readonly dependsOn: readonly Dependency[];
   /** How tasks get a new version of a config or secret. */
@@ -136,6 +138,7 @@ class BadOption extends Error {}
 /** The parser and default of each option. The label of `dependsOn` is `shoal.depends-on`, and so on. */
 const options: { readonly [K in keyof ServiceOptions]: Option<ServiceOptions[K]> } = {
   ingress: { absent: 'all', parse: (value) => oneOf(ingressModes, value) },
+  publishAddresses: { absent: undefined, parse: (value) => value },
   dependsOn: { absent: [], parse: parseDependencies },
   rotate: { absent: { kind: 'restart' }, parse: parseRotate },
   partition: { absent: { afterMs: 0 }, parse: parsePartition },

@@ -9,9 +9,9 @@
 import pLimit from 'p-limit';
 import { dnsServerPort } from '../../../proto/options/ports.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
-import { type DesiredDataPlane, nameserversOf, type PublishedPort } from '../desired-state.ts';
+import { type DesiredDataPlane, type HostPort, nameserversOf, portKey, portName } from '../desired-state.ts';
 import type { Kernel } from '../kernel/kernel.ts';
-import { PortReservations, portKey } from '../proxy/port-reservations.ts';
+import { type ClosedPorts, PortReservations } from '../proxy/port-reservations.ts';
 import { bothFamilies, isProxied, type ListeningPort, proxiedPortsOfMesh } from '../proxy/proxied-ports.ts';
 import { TcpProxy } from '../proxy/tcp-proxy.ts';
 import { ruleChanges } from '../reconcile-plan.ts';
@@ -39,6 +39,7 @@ export class RuleSync {
   readonly #proxy: TcpProxy;
   /** The state whose rules are programmed; undefined: not known. */
   #programmedState: DesiredDataPlane | undefined;
+  #closed: ClosedPorts = new Map();
   #refused: ReadonlyMap<string, string> = new Map();
   readonly #inTurn = pLimit(1);
   /** Counts the starts and ends of changes, to detect one that happened in between. */
@@ -56,7 +57,7 @@ export class RuleSync {
   }
 
   /** The published ports that the proxy listens on. */
-  get proxied(): ReadonlyMap<number, ListeningPort> {
+  get proxied(): ReadonlyMap<string, ListeningPort> {
     return this.#proxy.listening;
   }
 
@@ -71,9 +72,14 @@ export class RuleSync {
     };
   }
 
-  /** Published ports that can't be used on this host, as `tcp/8080`, and why. */
+  /** Published ports that can't be used on this host, by portKey, and why. */
   get refusedPorts(): ReadonlyMap<string, string> {
     return this.#refused;
+  }
+
+  /** Whether a port is refused, or waits for an address that the host may get later. */
+  get hasClosedPorts(): boolean {
+    return this.#closed.size > 0;
   }
 
   /**
@@ -97,7 +103,7 @@ export class RuleSync {
   }
 
   /**
-   * Retries the ports that another program had. Whether one is free now: then the rules must be synced again.
+   * Retries the ports that are closed. Whether one is open now: then the rules must be synced again.
    */
   retryPorts(): Promise<boolean> {
     return this.#inTurn(async () => {
@@ -118,7 +124,8 @@ export class RuleSync {
 
   /** `listing`: the kernel's ruleset; undefined: it is read only if the programmed rules are not known. */
   async #program(desired: DesiredDataPlane, listing: Listing | undefined): Promise<DesiredDataPlane> {
-    this.#refused = await this.#takePorts(desired);
+    this.#closed = await this.#takePorts(desired);
+    this.#refused = new Map([...this.#closed].flatMap(([key, why]) => (why ? [[key, why]] : [])));
     const allowed = this.allowed(desired);
     const programmed = listing === undefined ? this.#programmedState : undefined;
     const options = this.#options();
@@ -144,8 +151,8 @@ export class RuleSync {
 
   /** `before`: undefined when the rules may have been missing. Later changes don't wait for this. */
   #onPublished(before: DesiredDataPlane | undefined, after: DesiredDataPlane): void {
-    const had = new Set(before && udpPortsOf(before));
-    const added = udpPortsOf(after).filter((port) => !had.has(port));
+    const had = new Set(before && udpPortsOf(before).map(portKey));
+    const added = udpPortsOf(after).flatMap((port) => (had.has(portKey(port)) ? [] : port.publishedPort));
     // Without the tool, such flows end when their sender pauses.
     deleteFlowsToHost(this.#kernel, added).catch(() => {});
     if (before !== undefined) return;
@@ -156,23 +163,21 @@ export class RuleSync {
    * Lets the proxy listen on its ports and reserves the others; resolves with those that can't be used, and
    * why.
    */
-  async #takePorts(desired: DesiredDataPlane): Promise<Map<string, string>> {
-    const isDnsPort = ({ publishedPort }: Pick<PublishedPort, 'publishedPort'>) =>
-      publishedPort === dnsServerPort;
+  async #takePorts(desired: DesiredDataPlane): Promise<ClosedPorts> {
+    const isDnsPort = ({ publishedPort }: HostPort) => publishedPort === dnsServerPort;
     const dnsPorts = desired.services.flatMap(({ ports }) => ports.filter(isDnsPort));
     const forRules = desired.services.flatMap((service) =>
       service.ports.filter((port) => !isProxied(service, port) && !isDnsPort(port)),
     );
     const forProxy = new Map(
-      [...proxiedPortsOfMesh(desired)].filter(([publishedPort]) => !isDnsPort({ publishedPort })),
+      [...proxiedPortsOfMesh(desired, this.#options().nodeId)].filter(([, port]) => !isDnsPort(port)),
     );
     // A port that moves between the two must first be released.
     this.#ports.keepOnly(forRules);
     const ofProxy = await this.#proxy.take(forProxy);
-    const refused = new Map(await this.#ports.reserve(forRules));
-    for (const port of dnsPorts) refused.set(portKey(port), dnsPortMessage(port));
-    for (const [publishedPort, why] of ofProxy) refused.set(portKey({ publishedPort, protocol: 'tcp' }), why);
-    return refused;
+    const closed = new Map([...(await this.#ports.reserve(forRules)), ...ofProxy]);
+    for (const port of dnsPorts) closed.set(portKey(port), dnsPortMessage(port));
+    return closed;
   }
 
   /** Resolves when the proxy no longer tries to connect to a target that was removed. */
@@ -182,8 +187,8 @@ export class RuleSync {
 
   /** `desired` without the ports that can't be used. */
   allowed(desired: DesiredDataPlane): DesiredDataPlane {
-    const isRefused = (port: Parameters<typeof portKey>[0]) => this.#refused.has(portKey(port));
-    if (this.#refused.size === 0) return desired;
+    const isRefused = (port: HostPort) => this.#closed.has(portKey(port));
+    if (this.#closed.size === 0) return desired;
     const services = desired.services.map((service) =>
       service.ports.some(isRefused)
         ? { ...service, ports: service.ports.filter((port) => !isRefused(port)) }
@@ -200,12 +205,10 @@ export class RuleSync {
   }
 }
 
-function udpPortsOf({ services }: DesiredDataPlane): number[] {
-  return services.flatMap(({ ports }) =>
-    ports.flatMap((port) => (port.protocol === 'udp' ? port.publishedPort : [])),
-  );
+function udpPortsOf({ services }: DesiredDataPlane): HostPort[] {
+  return services.flatMap(({ ports }) => ports.filter(({ protocol }) => protocol === 'udp'));
 }
 
-function dnsPortMessage({ publishedPort, protocol }: PublishedPort): string {
-  return `port ${publishedPort}/${protocol} is used by the DNS server of this node: publish another port`;
+function dnsPortMessage(port: HostPort): string {
+  return `${portName(port)} is used by the DNS server of this node: publish another port`;
 }

@@ -64,6 +64,7 @@ function counted(name: (typeof counters)[keyof typeof counters]): string {
   return `counter name "${name}"`;
 }
 
+const portType = 'inet_proto . inet_service';
 const tcpNumber = 6;
 const udpNumber = 17;
 /** As numbers: a neighbour solicitation, and a connection whose destination was rewritten. */
@@ -105,6 +106,14 @@ const keepsRetrying = ['icmp type 3 icmp code 1', 'icmpv6 type 1 icmpv6 code 3']
   (unreachable) =>
     `iifname "lo" ${unreachable} ${isRewritten} ct protocol ${tcpNumber} ct protocol . ct original proto-dst @shoal_published drop`,
 );
+/**
+ * A neighbour can address a packet to the host's loopback address. The kernel would drop it, but only after our rules,
+ * or those of an engine before 28, have sent it to a task, and not at all on the ingress network's bridge.
+ */
+const loopbackGuard = 'iifname != "lo" ip daddr 127.0.0.0/8 drop';
+/** For each family, a packet's destination as the sets of bound ports have it. */
+const destinationOf = ['ip daddr . meta l4proto . th dport', 'ip6 daddr . meta l4proto . th dport'] as const;
+const boundSets = ['@shoal_bound4', '@shoal_bound6'] as const;
 const verdictOfPort = 'meta l4proto . th dport vmap @shoal_ports';
 /** Before the published ports, because a service may publish port 53. */
 const toDnsServer = ['udp', 'tcp'].map(
@@ -122,6 +131,9 @@ interface Draft {
   readonly ports: Map<string, string>;
   /** All published ports, including those without a task. */
   readonly published: Map<string, string>;
+  /** Those of them that answer only on certain addresses, and the same with each address. */
+  readonly bound: Map<string, string>;
+  readonly boundTo: readonly [Map<string, string>, Map<string, string>];
   /** Addresses of this node's tasks behind a virtual address, each paired with itself. */
   readonly self: readonly [Map<string, string>, Map<string, string>];
   /** Addresses of this node's tasks on the ingress network: connections to them keep the client's address. */
@@ -143,6 +155,8 @@ export function rulesetOf(desired: DesiredDataPlane, options: RulesetOptions): R
     allVips: [new Map(), new Map()],
     ports: new Map(),
     published: new Map(),
+    bound: new Map(),
+    boundTo: [new Map(), new Map()],
     self: [new Map(), new Map()],
     locals: [new Map(), new Map()],
     chains: new Map(),
@@ -222,14 +236,19 @@ function addPort(
   const isLocalOnly = isForOwnTasks(service);
   const protocol = port.protocol === 'udp' ? udpNumber : tcpNumber;
   const key = `${protocol} . ${port.publishedPort}`;
+  if (port.address !== undefined) {
+    draft.bound.set(key, '');
+    draft.boundTo[familyOf(port.address)].set(`${port.address} . ${key}`, '');
+  }
   const rules: string[] = [];
   for (const family of [0, 1] as const) {
     const addresses = backends(service, ingressId, family, isLocalOnly ? nodeId : undefined);
-    if (addresses.length > 0) {
-      rules.push(
-        `meta nfproto ${family === 0 ? 2 : 10} meta l4proto ${protocol} ${rewrite(family, addresses, port.targetPort)}`,
-      );
-    }
+    const match =
+      port.address === undefined
+        ? `meta nfproto ${family === 0 ? 2 : 10}`
+        : `${destinationOf[family]} ${boundSets[family]}`;
+    if (addresses.length > 0)
+      rules.push(`${match} meta l4proto ${protocol} ${rewrite(family, addresses, port.targetPort)}`);
     for (const own of backends(service, ingressId, family, nodeId)) {
       draft.locals[family].set(own.address, '');
     }
@@ -288,8 +307,11 @@ function inetRules(draft: Draft, desired: DesiredDataPlane, options: RulesetOpti
     ['shoal_vips6', { kind: 'map', type: 'type ifname . ipv6_addr : verdict', elements: draft.vips[1] }],
     ['shoal_all4', { kind: 'set', type: 'type ipv4_addr', elements: draft.allVips[0] }],
     ['shoal_all6', { kind: 'set', type: 'type ipv6_addr', elements: draft.allVips[1] }],
-    ['shoal_ports', { kind: 'map', type: 'type inet_proto . inet_service : verdict', elements: draft.ports }],
-    ['shoal_published', { kind: 'set', type: 'type inet_proto . inet_service', elements: draft.published }],
+    ['shoal_ports', { kind: 'map', type: `type ${portType} : verdict`, elements: draft.ports }],
+    ['shoal_published', { kind: 'set', type: `type ${portType}`, elements: draft.published }],
+    ['shoal_bound', { kind: 'set', type: `type ${portType}`, elements: draft.bound }],
+    ['shoal_bound4', { kind: 'set', type: `type ipv4_addr . ${portType}`, elements: draft.boundTo[0] }],
+    ['shoal_bound6', { kind: 'set', type: `type ipv6_addr . ${portType}`, elements: draft.boundTo[1] }],
     ['shoal_self4', { kind: 'set', type: 'type ipv4_addr . ipv4_addr', elements: draft.self[0] }],
     ['shoal_self6', { kind: 'set', type: 'type ipv6_addr . ipv6_addr', elements: draft.self[1] }],
     ['shoal_locals4', { kind: 'set', type: 'type ipv4_addr', elements: draft.locals[0] }],
@@ -348,6 +370,7 @@ export function hook(type: string, point: string, priority: number): string {
 
 function guardRules(port: number): string[] {
   return [
+    loopbackGuard,
     dropUnencrypted('iifname', port),
     // WireGuard has verified the sender of packets from a tunnel.
     `iifname "${tunnelPattern}" accept`,
@@ -414,7 +437,7 @@ function isolationRules(networks: readonly DesiredNetwork[]): string[] {
  *
  * Rejects those to published ports as well: otherwise the socket that reserves the port
  * (port-reservations.ts) would accept and then close them, for example over IPv6 when the ingress network has
- * none.
+ * none. On the host's other addresses, the number of a bound port belongs to other programs.
  */
 function refusalRules(): string[] {
   const refused = counted(counters.refused);
@@ -424,6 +447,10 @@ function refusalRules(): string[] {
     `ip daddr @shoal_all4 ${refused} reject with icmp 3`,
     `ip6 daddr @shoal_all6 meta l4proto 6 ${refused} reject with tcp reset`,
     `ip6 daddr @shoal_all6 ${refused} reject with icmpv6 4`,
+    ...([0, 1] as const).map(
+      (family) =>
+        `meta l4proto . th dport @shoal_bound ${destinationOf[family]} != ${boundSets[family]} accept`,
+    ),
     `${toPublished} meta l4proto 6 ${refused} reject with tcp reset`,
     `${toPublished} ${refused} reject`,
   ];

@@ -1,11 +1,18 @@
 /**
  * Works out which published ports the agent's TCP proxy serves: on a node without a routing mesh all of them,
- * on a node with one those of services with `shoal.ingress=proxy-protocol`. Pure. In: the desired state. Out:
- * the targets of each port, and which ports can't be served, in words.
+ * on a node with one those on ::1 and those of services with `shoal.ingress=proxy-protocol`. Pure. In: the
+ * desired state. Out: the targets of each port, and which ports can't be served, in words.
  */
 import { joinHostPort } from '../../../proto/syntax/host-port.ts';
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
-import type { DesiredDataPlane, DesiredService, Endpoint, PublishedPort } from '../desired-state.ts';
+import {
+  type DesiredDataPlane,
+  type DesiredService,
+  type Endpoint,
+  type HostPort,
+  portKey,
+  portName,
+} from '../desired-state.ts';
 
 /**
  * The service option for published ports: `local` sends connections only to tasks of the same node,
@@ -21,7 +28,7 @@ export interface ProxyTarget {
   readonly weight?: number;
 }
 
-export interface ProxiedPort {
+export interface ProxiedPort extends HostPort {
   readonly targets: readonly ProxyTarget[];
   /** Whether a header of the PROXY protocol precedes the client's bytes; see proxy-protocol.ts. */
   readonly sendsProxyHeader: boolean;
@@ -51,27 +58,27 @@ export function sendsProxyHeader({ options }: Pick<DesiredService, 'options'>): 
   return options[ingressOption] === 'proxy-protocol';
 }
 
-/** Whether a node with a routing mesh serves the port by its proxy all the same. */
+/** Whether a node with a routing mesh serves the port by its proxy all the same. Rules can't send on packets from ::1. */
 export function isProxied(
   service: Pick<DesiredService, 'options'>,
-  { protocol }: Pick<PublishedPort, 'protocol'>,
+  { protocol, address }: Pick<HostPort, 'protocol' | 'address'>,
 ): boolean {
-  return protocol === 'tcp' && sendsProxyHeader(service);
+  return protocol === 'tcp' && (address === '::1' || sendsProxyHeader(service));
 }
 
 /**
- * For a node without a routing mesh: published TCP ports → targets of new connections, always in the same
- * order.
+ * For a node without a routing mesh: the published TCP ports by portKey, with the targets of new connections always
+ * in the same order.
  */
 export function proxiedPorts(
   { services }: Pick<DesiredDataPlane, 'services'>,
   nodeId: string,
-): Map<number, ProxiedPort> {
+): Map<string, ProxiedPort> {
   return portsOf(
     services,
-    ({ protocol }) => protocol === 'tcp',
+    nodeId,
+    (_, { protocol }) => protocol === 'tcp',
     (service, endpoint, targetPort) => {
-      if (isForOwnTasks(service) && endpoint.nodeId !== nodeId) return undefined;
       // A node with a routing mesh would send its own header before ours: the task would take this node for
       // the client.
       if (sendsProxyHeader(service) && hasMesh(endpoint)) return undefined;
@@ -85,47 +92,50 @@ export function proxiedPorts(
  * For a node with a routing mesh: the published ports that its proxy serves; targets are the tasks' addresses
  * on the ingress network.
  */
-export function proxiedPortsOfMesh({
-  networks,
-  services,
-}: Pick<DesiredDataPlane, 'networks' | 'services'>): Map<number, ProxiedPort> {
+export function proxiedPortsOfMesh(
+  { networks, services }: Pick<DesiredDataPlane, 'networks' | 'services'>,
+  nodeId: string,
+): Map<string, ProxiedPort> {
   const ingress = networks.find(({ isIngress }) => isIngress);
   if (ingress === undefined) return new Map();
-  return portsOf(
-    services.filter(sendsProxyHeader),
-    ({ protocol }) => protocol === 'tcp',
-    (_, endpoint, targetPort) => {
-      const own = endpoint.addresses[ingress.id] ?? [];
-      const address = own.find((one) => !isIpv6(one)) ?? own[0];
-      return address === undefined ? hostPortOf(endpoint, targetPort) : { address, port: targetPort };
-    },
-  );
+  return portsOf(services, nodeId, isProxied, (_, endpoint, targetPort) => {
+    const own = endpoint.addresses[ingress.id] ?? [];
+    const address = own.find((one) => !isIpv6(one)) ?? own[0];
+    return address === undefined ? hostPortOf(endpoint, targetPort) : { address, port: targetPort };
+  });
 }
 
 function portsOf(
   services: readonly DesiredService[],
-  isAnswered: (port: PublishedPort) => boolean,
+  nodeId: string,
+  isAnswered: (service: DesiredService, port: HostPort) => boolean,
   destinationOf: (
     service: DesiredService,
     endpoint: Endpoint,
     targetPort: number,
   ) => Pick<ProxyTarget, 'address' | 'port'> | undefined,
-): Map<number, ProxiedPort> {
+): Map<string, ProxiedPort> {
   return new Map(
     services.flatMap((service) =>
-      service.ports.filter(isAnswered).map(({ publishedPort, targetPort }) => {
-        const targets = service.endpoints
-          .filter(serves)
-          .flatMap((endpoint) => {
-            const { taskId, weight } = endpoint;
-            const destination = destinationOf(service, endpoint, targetPort);
-            return destination === undefined
-              ? []
-              : [{ taskId, ...destination, ...(weight === undefined ? {} : { weight }) }];
-          })
-          .sort((a, b) => (a.taskId < b.taskId ? -1 : 1));
-        return [publishedPort, { targets, sendsProxyHeader: sendsProxyHeader(service) }] as const;
-      }),
+      service.ports
+        .filter((port) => isAnswered(service, port))
+        .map(({ name: _, targetPort, ...port }) => {
+          // The engine of a node with a proxy keeps the tasks behind a bound port on its own loopback address.
+          const isReached = (endpoint: Endpoint) =>
+            endpoint.nodeId === nodeId ||
+            (!isForOwnTasks(service) && (port.address === undefined || hasMesh(endpoint)));
+          const targets = service.endpoints
+            .filter((endpoint) => serves(endpoint) && isReached(endpoint))
+            .flatMap((endpoint) => {
+              const { taskId, weight } = endpoint;
+              const destination = destinationOf(service, endpoint, targetPort);
+              return destination === undefined
+                ? []
+                : [{ taskId, ...destination, ...(weight === undefined ? {} : { weight }) }];
+            })
+            .sort((a, b) => (a.taskId < b.taskId ? -1 : 1));
+          return [portKey(port), { ...port, targets, sendsProxyHeader: sendsProxyHeader(service) }] as const;
+        }),
     ),
   );
 }
@@ -148,8 +158,8 @@ function hasMesh({ addresses }: Endpoint): boolean {
 
 /** The changes that lead a proxy from `actual` to `desired`, one a line. */
 export function proxyDifference(
-  desired: ReadonlyMap<number, ProxiedPort>,
-  actual: ReadonlyMap<number, ProxiedPort>,
+  desired: ReadonlyMap<string, ProxiedPort>,
+  actual: ReadonlyMap<string, ProxiedPort>,
 ): string[] {
   const words = ({ targets }: ProxiedPort) =>
     targets
@@ -160,12 +170,12 @@ export function proxyDifference(
       .join(', ') || 'nobody';
   const closed = [...actual.keys()]
     .filter((port) => !desired.has(port))
-    .map((port) => `shoald proxy close tcp/${port}`);
+    .map((port) => `shoald proxy close ${port}`);
   const opened = [...desired].flatMap(([port, wanted]) => {
     const has = actual.get(port);
     const isSame = has?.sendsProxyHeader === wanted.sendsProxyHeader && words(has) === words(wanted);
     const header = wanted.sendsProxyHeader ? ' with a PROXY protocol header' : '';
-    return isSame ? [] : [`shoald proxy tcp/${port} to ${words(wanted)}${header}`];
+    return isSame ? [] : [`shoald proxy ${port} to ${words(wanted)}${header}`];
   });
   return [...closed, ...opened];
 }
@@ -179,15 +189,15 @@ export function proxyProblems(
     const udp = service.ports.filter(({ protocol }) => protocol === 'udp');
     const isUnreachable =
       !isForOwnTasks(service) &&
-      service.ports.length > udp.length &&
+      service.ports.some(({ protocol, address }) => protocol === 'tcp' && address === undefined) &&
       service.endpoints.some(serves) &&
       [...proxiedPorts({ services: [service] }, nodeId).values()].every(
         ({ targets }) => targets.length === 0,
       );
     return [
-      ...udp.map(({ publishedPort }) => ({
+      ...udp.map((port) => ({
         serviceId: service.id,
-        message: `port ${publishedPort}/udp is not served: this node serves published ports through a TCP proxy`,
+        message: `${portName(port)} is not served: this node serves published ports through a TCP proxy`,
       })),
       ...(isUnreachable ? [{ serviceId: service.id, message: whyUnreachable(service) }] : []),
     ];

@@ -7,7 +7,8 @@
  */
 import { createConnection, createServer, type Server, type Socket } from 'node:net';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
-import { bindErrorMessage, lacksIpv6 } from './port-reservations.ts';
+import { portKey } from '../desired-state.ts';
+import { type ClosedPorts, lacksAddress, openEach } from './port-reservations.ts';
 import { bothFamilies, type ListeningPort, type ProxiedPort, type ProxyTarget } from './proxied-ports.ts';
 import { proxyProtocolHeader, type Side } from './proxy-protocol.ts';
 
@@ -39,15 +40,15 @@ interface Attempt {
 export class TcpProxy {
   readonly #clock: Clock;
   readonly #host: string;
-  readonly #listeners = new Map<number, Listener>();
+  readonly #listeners = new Map<string, Listener>();
   readonly #attempts = new Set<Attempt>();
   readonly #sockets = new Set<Socket>();
-  readonly #failed = new Map<number, string>();
-  #wanted: ReadonlyMap<number, ProxiedPort> = new Map();
+  #failed: ClosedPorts = new Map();
+  #wanted: ReadonlyMap<string, ProxiedPort> = new Map();
   #passedOn = 0;
   #refused = 0;
 
-  /** `host`: the address to listen on; on a host without IPv6 `bothFamilies` means IPv4 alone. */
+  /** `host`: the address of ports that have none; on a host without IPv6 `bothFamilies` means IPv4 alone. */
   constructor(clock: Clock, host = ipv4Alone) {
     this.#clock = clock;
     this.#host = host;
@@ -58,8 +59,8 @@ export class TcpProxy {
     return { passedOn: this.#passedOn, refused: this.#refused };
   }
 
-  /** The ports that it listens on. */
-  get listening(): ReadonlyMap<number, ListeningPort> {
+  /** The ports that it listens on, by portKey. */
+  get listening(): ReadonlyMap<string, ListeningPort> {
     return new Map([...this.#listeners].map(([port, { port: one, host }]) => [port, { ...one, host }]));
   }
 
@@ -67,14 +68,14 @@ export class TcpProxy {
    * Serves exactly `ports` from now on. Resolves when no attempt to connect to another target is left, with
    * the ports that can't be listened on, and why.
    */
-  async become(ports: ReadonlyMap<number, ProxiedPort>): Promise<ReadonlyMap<number, string>> {
+  async become(ports: ReadonlyMap<string, ProxiedPort>): Promise<ClosedPorts> {
     const refused = await this.take(ports);
     await this.settled();
     return refused;
   }
 
   /** As `become`, but does not wait for attempts to connect to other targets; calls must not overlap. */
-  async take(ports: ReadonlyMap<number, ProxiedPort>): Promise<ReadonlyMap<number, string>> {
+  async take(ports: ReadonlyMap<string, ProxiedPort>): Promise<ClosedPorts> {
     this.#wanted = ports;
     for (const [port, listener] of this.#listeners) {
       listener.port = ports.get(port) ?? { ...listener.port, targets: [] };
@@ -85,16 +86,17 @@ export class TcpProxy {
       this.#listeners.delete(port);
       listener.server.close();
     }
-    this.#failed.clear();
-    for (const port of ports.keys()) if (!this.#listeners.has(port)) await this.#open(port);
+    await this.retry();
     return this.#failed;
   }
 
   /** Retries the ports that could not be listened on. Whether one of them is open now. */
   async retry(): Promise<boolean> {
-    let isOneOpen = false;
-    for (const port of [...this.#failed.keys()]) isOneOpen = (await this.#open(port)) || isOneOpen;
-    return isOneOpen;
+    const missing = [...this.#wanted.values()].filter((port) => !this.#listeners.has(portKey(port)));
+    this.#failed = await openEach(missing, async (port) => {
+      this.#listeners.set(portKey(port), await this.#listen(port, port.address ?? this.#host));
+    });
+    return this.#failed.size < missing.length;
   }
 
   /** Resolves when no attempt to connect to a removed target is left, or on a timeout. */
@@ -119,28 +121,16 @@ export class TcpProxy {
     for (const socket of this.#sockets) socket.destroy();
   }
 
-  async #open(port: number): Promise<boolean> {
-    const wanted = this.#wanted.get(port)!;
-    try {
-      this.#listeners.set(port, await this.#listen(port, wanted, this.#host));
-      this.#failed.delete(port);
-      return true;
-    } catch (error) {
-      this.#failed.set(port, bindErrorMessage(error, { publishedPort: port, protocol: 'tcp' }));
-      return false;
-    }
-  }
-
-  #listen(number: number, port: ProxiedPort, host: string): Promise<Listener> {
+  #listen(port: ProxiedPort, host: string): Promise<Listener> {
     const server = createServer({ allowHalfOpen: true, keepAlive: true, keepAliveInitialDelay: keepAliveMs });
     const listener: Listener = { server, host, port, credits: new Map() };
     server.on('connection', (socket) => void this.#pass(socket, listener));
     return new Promise((resolve, reject) => {
       server.once('error', (error) => {
-        if (host === bothFamilies && lacksIpv6(error)) resolve(this.#listen(number, port, ipv4Alone));
+        if (host === bothFamilies && lacksAddress(error)) resolve(this.#listen(port, ipv4Alone));
         else reject(error);
       });
-      server.listen({ port: number, host, exclusive: true }, () => {
+      server.listen({ port: port.publishedPort, host, exclusive: true }, () => {
         // When the process has no file descriptor left for a connection, it must keep the existing ones.
         server.removeAllListeners('error');
         server.on('error', () => {});

@@ -53,7 +53,7 @@ async function answerFrom(
 export function difference({ desired, actual, options, proxied }: TraceContext): string[] {
   return [
     ...planDataPlane(desired, actual, options).flatMap(describeOperation),
-    ...proxyDifference(proxiedPortsOfMesh(desired), proxied),
+    ...proxyDifference(proxiedPortsOfMesh(desired, options.nodeId), proxied),
   ];
 }
 
@@ -65,8 +65,18 @@ function connectionOf({ addresses, name, ipv6 }: TraceQuestion) {
   };
 }
 
-function publishedOf({ published_port, protocol, ipv6 }: TraceQuestion): PublishedConnection {
-  return { port: published_port ?? 0, protocol: protocol === 'udp' ? 'udp' : 'tcp', isIpv6: ipv6 === true };
+function publishedOf({
+  published_port,
+  published_address,
+  protocol,
+  ipv6,
+}: TraceQuestion): PublishedConnection {
+  return {
+    port: published_port ?? 0,
+    protocol: protocol === 'udp' ? 'udp' : 'tcp',
+    isIpv6: ipv6 === true,
+    ...(published_address ? { address: published_address } : {}),
+  };
 }
 
 function wireTrace({ steps, ways }: Trace): EndpointsAnswer {

@@ -2,8 +2,9 @@
  * Traces where a connection from outside to a port published on this node would go. Pure. In: the port, the
  * node's desired and actual state. Out: a trace as in task-trace.ts.
  */
+import { isLoopback } from '../../../proto/networks/port-addresses.ts';
 import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
-import { bridgeName, type DesiredNetwork, type DesiredService } from '../desired-state.ts';
+import { bridgeName, type DesiredNetwork, type DesiredService, portKey, portName } from '../desired-state.ts';
 import { inetTable } from '../nftables/nft-objects.ts';
 import { isLookedUp } from '../nftables/ruleset.ts';
 import {
@@ -13,6 +14,7 @@ import {
   isProxied,
   type ProxiedPort,
   type ProxyTarget,
+  sendsProxyHeader,
 } from '../proxy/proxied-ports.ts';
 import {
   brokenStep,
@@ -29,10 +31,14 @@ import {
   unknownTarget,
 } from './task-trace.ts';
 
+const seesNode = 'the task sees the address of this node instead of the client’s';
+
 export interface PublishedConnection {
   readonly port: number;
   readonly protocol: 'tcp' | 'udp';
   readonly isIpv6: boolean;
+  /** The host's address that it goes to, if the port is bound to addresses. */
+  readonly address?: string;
 }
 
 /** Traces a connection from outside as far as this node handles it. */
@@ -45,19 +51,23 @@ export function traceFromOutside(connection: PublishedConnection, context: Trace
       'this node has received no ingress network from the managers: no published port answers here',
     );
   }
+  const wanted = { ...connection, publishedPort: port };
   const service = context.desired.services.find(({ ports }) =>
-    ports.some((one) => one.publishedPort === port && one.protocol === protocol),
+    ports.some((one) => portKey(one) === portKey(wanted)),
   );
-  if (service === undefined) return broken(`this node has no rule for port ${port}/${protocol}`);
+  if (service === undefined) {
+    const why = wanted.address ? ': it does not have this address, or another program holds the port' : '';
+    return broken(`this node has no rule for ${portName(wanted)}${why}`);
+  }
   const bridge = bridgeName(network);
   if (!context.actual.bridges.has(bridge)) {
     return broken(`the bridge ${bridge} of network ${network.name} is missing`);
   }
   const known = passingStep(
-    `service ${service.name} publishes port ${port}/${protocol}${isForOwnTasks(service) ? ', on nodes that run a task of it' : ''}`,
+    `service ${service.name} publishes ${portName(wanted)}${isForOwnTasks(service) ? ', on nodes that run a task of it' : ''}`,
   );
   // An existing rule gets a connection before any program of the node.
-  const isByProxy = isProxied(service, { protocol }) && !hasRule(connection, context);
+  const isByProxy = isProxied(service, wanted) && (wanted.address === '::1' || !hasRule(connection, context));
   const { steps, targets } = isByProxy
     ? throughProxy(connection, service, network, context)
     : throughRules(connection, service, network, context);
@@ -84,7 +94,7 @@ function throughRules(
     const text = `the engine's own rules drop it on the way to bridge ${bridge} (table ${family} docker-bridges), because the engine's network ${network.name} was created before the engine used nftables: drain this node, wait until it has no tasks, then make it active again`;
     return { steps: [...steps, brokenStep(text)], targets: [] };
   }
-  return { steps, targets: destinations.map((address) => targetOf(address, network, context)) };
+  return { steps, targets: destinations.map((address) => targetOf(address, connection, network, context)) };
 }
 
 function keyOf({ port, protocol }: Pick<PublishedConnection, 'port' | 'protocol'>): string {
@@ -100,15 +110,16 @@ function hasRule(connection: PublishedConnection, { actual }: TraceContext): boo
 
 /** Where the agent's proxy sends it. */
 function throughProxy(
-  { port, isIpv6: wantsIpv6 }: PublishedConnection,
+  connection: PublishedConnection,
   service: DesiredService,
   network: DesiredNetwork,
   context: TraceContext,
 ): TracedTargets {
+  const { port, address, isIpv6: wantsIpv6 } = connection;
   const broken = (text: string) => ({ steps: [brokenStep(text)], targets: [] });
-  const listening = context.proxied.get(port);
+  const listening = context.proxied.get(portKey({ ...connection, publishedPort: port }));
   if (listening === undefined) return broken(`the TCP proxy of shoald does not listen on port ${port}/tcp`);
-  if (wantsIpv6 && listening.host !== bothFamilies) {
+  if (wantsIpv6 && address === undefined && listening.host !== bothFamilies) {
     return broken(`the TCP proxy of shoald listens on port ${port}/tcp over IPv4 only: the host has no IPv6`);
   }
   if (listening.targets.length === 0) {
@@ -140,7 +151,9 @@ function proxyTargetOf(
     ? stepsToNode(endpoint, network, context)
     : [passingStep(`to port ${port}/tcp of ${endpoint.hostname} (${address}), whose engine forwards it`)];
   const visibleAddress = passingStep(
-    'a PROXY protocol header (version 2) tells the task the address of the client; the connection itself comes from this node',
+    sendsProxyHeader(service)
+      ? 'a PROXY protocol header (version 2) tells the task the address of the client; the connection itself comes from this node'
+      : seesNode,
   );
   const steps = toNode.some(({ breaks }) => breaks) ? toNode : [...toNode, visibleAddress];
   return { address, networkId: network.id, taskId, name: endpoint.name, nodeId: endpoint.nodeId, steps };
@@ -199,7 +212,12 @@ function withoutPort(destination: string): string {
   return address.replace(/^\[(.*)\]:\d+$/, '$1').replace(/^(\d+(?:\.\d+){3}):\d+$/, '$1');
 }
 
-function targetOf(address: string, network: DesiredNetwork, context: TraceContext): Target {
+function targetOf(
+  address: string,
+  connection: PublishedConnection,
+  network: DesiredNetwork,
+  context: TraceContext,
+): Target {
   const endpoint = endpointAt(context.desired.services, network.id, address);
   if (endpoint === undefined) return unknownTarget(address, network);
   const { taskId, name, nodeId } = endpoint;
@@ -208,9 +226,9 @@ function targetOf(address: string, network: DesiredNetwork, context: TraceContex
     .get(inetTable)
     ?.collections.get(isIpv6(address) ? 'shoal_locals6' : 'shoal_locals4')?.elements;
   const visibleAddress = passingStep(
-    locals?.has(address)
+    locals?.has(address) && !isLoopback(connection.address ?? '')
       ? 'the task sees the address of the client'
-      : 'the task sees the address of this node instead of the client’s',
+      : seesNode,
   );
   const steps = toNode.some(({ breaks }) => breaks) ? toNode : [...toNode, visibleAddress];
   return { address, networkId: network.id, taskId, name, nodeId, steps };

@@ -26,7 +26,7 @@ export interface TraceContext {
   readonly actual: ActualDataPlane;
   readonly options: PlanOptions;
   /** The published ports that the agent's proxy listens on. */
-  readonly proxied: ReadonlyMap<number, ListeningPort>;
+  readonly proxied: ReadonlyMap<string, ListeningPort>;
 }
 
 export interface Step {
@@ -91,7 +91,7 @@ export function traceFrom(connection: Connection, context: TraceContext): Trace 
 export function driftWarning({ desired, actual, options, proxied }: TraceContext): Step[] {
   const isLacking =
     planDataPlane(desired, actual, options).length > 0 ||
-    proxyDifference(proxiedPortsOfMesh(desired), proxied).length > 0;
+    proxyDifference(proxiedPortsOfMesh(desired, options.nodeId), proxied).length > 0;
   return isLacking
     ? [passingStep('the kernel differs from the desired state: "shoal network diff" shows what is missing')]
     : [];

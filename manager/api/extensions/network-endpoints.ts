@@ -9,6 +9,7 @@ import type { OverlayEndpoint } from '../../../proto/generated/shoal/v1/OverlayE
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
 import type { ProgrammedNode } from '../../../proto/generated/shoal/v1/ProgrammedNode.ts';
 import type { ProgrammedResponse } from '../../../proto/generated/shoal/v1/ProgrammedResponse.ts';
+import { addressText } from '../../../proto/networks/port-addresses.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Network } from '../../../proto/objects/objects.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
@@ -67,7 +68,10 @@ function networkEndpoints(view: View, network: Network, programmed: ProgrammedRe
         .filter(({ network_id }) => network_id === network.ID)
         .flatMap(({ virtual_addresses }) => virtual_addresses ?? []),
       Ports: network.Spec.Ingress
-        ? (service.ports ?? []).map((port) => `${port.published_port}->${port.target_port}/${port.protocol}`)
+        ? [...(service.ports ?? []), ...(service.bound_ports ?? [])].map(
+            (port) =>
+              `${port.address ? `${addressText(port.address)}:` : ''}${port.published_port}->${port.target_port}/${port.protocol}`,
+          )
         : [],
       ...serviceProgramming(service),
     })),

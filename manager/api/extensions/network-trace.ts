@@ -3,6 +3,7 @@
  * the store, and diagnostic queries to the node where the connection starts and to those of the tasks where it may
  * end. A real DNS query and real connections then test what these report (trace-probes.ts).
  */
+
 import { Router } from 'express';
 import {
   type NetworkTrace,
@@ -13,6 +14,7 @@ import {
 import type { TraceStep as WireStep } from '../../../proto/generated/shoal/v1/TraceStep.ts';
 import type { TraceTarget } from '../../../proto/generated/shoal/v1/TraceTarget.ts';
 import type { TraceWay } from '../../../proto/generated/shoal/v1/TraceWay.ts';
+import { isLoopback } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort } from '../../../proto/networks/published-ports.ts';
 import type { NetworkId, NodeId, TaskId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
@@ -27,6 +29,7 @@ import type { ApiHost, DataPlanes } from '../api-host.ts';
 import { lookupNode, lookupTask } from '../http/lookup.ts';
 import { looseFlag, managedCluster, pathOf, query, scopeOf } from '../http/request.ts';
 import { probeFromOutside, probeFromTask } from './trace/trace-probes.ts';
+import { tracedPort } from './trace/traced-port.ts';
 
 /** The target of a connection, with the name as the task would look it up. */
 interface TraceTo {
@@ -92,21 +95,19 @@ async function publishedTraceOf(
   { port, protocol, isIpv6 }: TracePort,
 ): Promise<NetworkTrace> {
   const head = { From: 'outside', To: `${nodeName(node)}:${port}/${protocol}` };
-  const publishing = view
-    .list('service')
-    .flatMap((service) => (service.Endpoint.Ports ?? []).map((one) => ({ service, one })))
-    .filter(({ one }) => one.PublishedPort === port && one.Protocol === protocol);
-  const found = publishing.find(({ one }) => isIngressPort(one));
-  if (found === undefined) {
-    const [other] = publishing;
-    const Text =
-      other === undefined
-        ? `no service publishes port ${port}/${protocol}`
-        : `service ${other.service.Spec.Name} publishes port ${port}/${protocol} in mode=host: only nodes that run one of its tasks answer on it, and their engine forwards the connection`;
-    return { ...head, Steps: [{ Node: '', Text, Breaks: true }], Ways: [], Outcome: 'broken' };
-  }
-  const { service, one } = found;
-  const trace = { published_port: port, protocol, ipv6: isIpv6 };
+  const found = tracedPort(view, node, { port, protocol, isIpv6 });
+  if ('fault' in found)
+    return { ...head, Steps: [{ Node: '', Text: found.fault, Breaks: true }], Ways: [], Outcome: 'broken' };
+  const {
+    service,
+    port: { TargetPort, HostIP },
+  } = found;
+  const trace = {
+    published_port: port,
+    protocol,
+    ipv6: isIpv6,
+    ...(HostIP && { published_address: HostIP }),
+  };
   const answer = await dataPlanes.ask(node.ID, { trace });
   const problems = (node.Problems ?? [])
     .filter(({ ServiceID }) => ServiceID === undefined || ServiceID === service.ID)
@@ -116,8 +117,9 @@ async function publishedTraceOf(
       Breaks: false,
     }));
   const Steps = [...problems, ...(answer.steps ?? []).map((step) => stepAt(node, step))];
-  const inside = { name: service.Spec.Name, port: one.TargetPort, protocol, isIpv6 };
-  return { ...head, ...(await pathsOf(view, dataPlanes, node, inside, Steps, answer.ways ?? [])) };
+  const inside = { name: service.Spec.Name, port: TargetPort, protocol, isIpv6 };
+  const From = isLoopback(HostIP ?? '') ? 'the node itself' : head.From;
+  return { ...head, From, ...(await pathsOf(view, dataPlanes, node, inside, Steps, answer.ways ?? [])) };
 }
 
 /** Traces a connection from a task. Queries each node once. Rejects when the task's own node can't be queried. */

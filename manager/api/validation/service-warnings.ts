@@ -1,6 +1,8 @@
 /** Warnings about an accepted service: fields that have no effect, and fields that will make its tasks fail. */
+
 import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import { portAddressWarnings } from '../../model/networks/port-addresses.ts';
 import { blockedUpdateWarning } from '../../model/services/blocked-replacement.ts';
 import type { View } from '../../model/view.ts';
 import { isZero } from './fields.ts';
@@ -24,7 +26,14 @@ export function serviceWarnings(view: View, body: unknown, spec: ServiceSpec): s
         `services reserve a number of ${Kind}: the task gets any one of them, not necessarily ${Value}`,
     );
   const blocked = blockedUpdateWarning(view, spec);
-  return [...obsolete, ...mounts, ...named, ...ignoredSwap(view, spec), ...(blocked ? [blocked] : [])];
+  return [
+    ...obsolete,
+    ...mounts,
+    ...named,
+    ...ignoredSwap(view, spec),
+    ...portAddressWarnings(view, spec),
+    ...(blocked ? [blocked] : []),
+  ];
 }
 
 /** The release from which the agent of stock engines heeds settings for swap. */

@@ -2,8 +2,10 @@
  * Rules for specs beyond their schemas, and checks of the objects that they refer to, with the messages of SwarmKit's
  * control API. A spec that passes is ready to be stored, with its networks resolved to ids.
  */
+
 import { isIP } from 'node:net';
 import { asSwarmError, swarmError } from '../../../proto/api/http-errors.ts';
+import { checkPortAddresses } from '../../../proto/networks/port-addresses.ts';
 import {
   isIngressPort,
   mostPorts,
@@ -33,6 +35,7 @@ import {
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { describePortConflict } from '../../model/networks/conflicts.ts';
 import { ingressNetwork } from '../../model/networks/network-attachment.ts';
+import { requirePortAddresses } from '../../model/networks/port-addresses.ts';
 import { checkAutoscale } from '../../model/services/autoscaling.ts';
 import { withoutNumber } from '../../model/services/config-secret-versions.ts';
 import { dependencyCycle, describeCycle } from '../../model/services/dependencies.ts';
@@ -92,6 +95,7 @@ export function acceptServiceSpec(view: View, spec: ServiceSpec, self?: ServiceI
 export function checkAllowed(view: View, spec: ServiceSpec): void {
   checkScale(view, spec);
   checkPrivileges(view, spec);
+  requirePortAddresses(view, spec);
 }
 
 /** A service may have as many replicas as the cluster allows, or as it has already. */
@@ -143,6 +147,7 @@ export function checkServiceShape(spec: ServiceSpec, references: 'by-id' | 'by-n
   checkUpdate(spec.UpdateConfig);
   checkUpdate(spec.RollbackConfig);
   checkPorts(spec);
+  checkPortAddresses(spec);
 }
 
 function checkResources(task: TaskSpec): void {

@@ -11,6 +11,7 @@ import type { OverlayNetwork } from '../../../proto/generated/shoal/v1/OverlayNe
 import type { OverlayPeer } from '../../../proto/generated/shoal/v1/OverlayPeer.ts';
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
 import { dataPlaneOf, hasDataPlane, isProxy } from '../../../proto/networks/data-plane.ts';
+import { addressedPorts } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort } from '../../../proto/networks/published-ports.ts';
 import type { NetworkId, ServiceId } from '../../../proto/objects/ids.ts';
 import { dataPathLabel } from '../../../proto/objects/node-labels.ts';
@@ -26,6 +27,7 @@ import {
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
+import type { AddressedPort } from '../../../proto/syntax/port-syntax.ts';
 import { expand } from '../../../proto/syntax/template.ts';
 import { clusterAttachments, ingressNetwork } from '../../model/networks/network-attachment.ts';
 import { whyNewPortFails } from '../../model/networks/node-obstacles.ts';
@@ -153,7 +155,21 @@ export function serviceStateOf(view: View, id: ServiceId): OverlayService | unde
   if (service === undefined) return undefined;
   const { Spec, Endpoint } = service;
   const attachments = clusterAttachments(view, Spec);
-  const endpoints = view.find('task', 'service', id).flatMap((task) => endpointOf(view, service, task) ?? []);
+  const published = addressedPorts(service);
+  const ports = published
+    // Agents support TCP and UDP only. The scheduler reports services that publish SCTP.
+    .filter((port) => isIngressPort(port) && port.PublishedPort && port.Protocol !== 'sctp')
+    .map((port) => ({
+      name: port.Name ?? '',
+      protocol: port.Protocol ?? 'tcp',
+      target_port: port.TargetPort,
+      published_port: port.PublishedPort!,
+      ...(port.HostIP ? { address: port.HostIP } : {}),
+    }));
+  const bound = ports.filter(({ address }) => address !== undefined);
+  const endpoints = view
+    .find('task', 'service', id)
+    .flatMap((task) => endpointOf(view, service, published, task) ?? []);
   const portFailure = whyNewPortFails(view, service);
   return {
     id,
@@ -167,15 +183,8 @@ export function serviceStateOf(view: View, id: ServiceId): OverlayService | unde
         .map(({ Addr }) => hostOf(Addr)),
       aliases: config.Aliases ?? [],
     })),
-    ports: (Endpoint.Ports ?? [])
-      // Agents support TCP and UDP only. The scheduler reports services that publish SCTP.
-      .filter((port) => isIngressPort(port) && port.PublishedPort && port.Protocol !== 'sctp')
-      .map((port) => ({
-        name: port.Name ?? '',
-        protocol: port.Protocol ?? 'tcp',
-        target_port: port.TargetPort,
-        published_port: port.PublishedPort!,
-      })),
+    ports: ports.filter(({ address }) => address === undefined),
+    ...(bound.length > 0 ? { bound_ports: bound } : {}),
     endpoints: withTrafficWeights(view, service, endpoints).sort((a, b) =>
       (a.task_id ?? '') < (b.task_id ?? '') ? -1 : 1,
     ),
@@ -208,10 +217,15 @@ export function isDraining(task: Task): boolean {
   return task.DesiredState !== 'running' && task.DesiredState !== 'ready';
 }
 
-function endpointOf(view: View, service: Service, task: Task): OverlayEndpoint | undefined {
+function endpointOf(
+  view: View,
+  service: Service,
+  published: readonly AddressedPort[],
+  task: Task,
+): OverlayEndpoint | undefined {
   if (!isEndpoint(view, task)) return undefined;
   const node = view.get('node', task.NodeID!)!;
-  const ports = hostPortsOf(view, service, task, node);
+  const ports = hostPortsOf(view, service, published, task, node);
   const isReached = Object.keys(ports).length > 0;
   if (isProxy(node) && !isReached) return undefined;
   return {
@@ -253,20 +267,26 @@ function containerNamesOf(view: View, service: Service, task: Task, node: Cluste
 
 /**
  * The node's ports that lead to a task's ingress ports (TCP) without the ingress network, by target port. On a node
- * of the routing mesh that is the published port, unless another program occupies it there; on a node with a proxy it
- * is the port that the engine assigned. None when the ingress network is encrypted, because such connections would
+ * of the routing mesh that is the published port, unless it has an address or another program occupies it there; on
+ * a node with a proxy it is the port that the engine assigned. None when the ingress network is encrypted, because such connections would
  * not be.
  */
-function hostPortsOf(view: View, service: Service, task: Task, node: ClusterNode): Record<string, number> {
+function hostPortsOf(
+  view: View,
+  service: Service,
+  all: readonly AddressedPort[],
+  task: Task,
+  node: ClusterNode,
+): Record<string, number> {
   const ingress = ingressNetwork(view);
   if (ingress === undefined || isEncrypted(ingress)) return {};
-  const all = service.Endpoint.Ports ?? [];
   const ports = all.filter(
     (port) => isIngressPort(port) && (port.Protocol ?? 'tcp') === 'tcp' && port.PublishedPort,
   );
   if (!isProxy(node)) {
     if (node.Problems?.some(({ ServiceID }) => ServiceID === service.ID)) return {};
-    return Object.fromEntries(ports.map(({ TargetPort, PublishedPort }) => [TargetPort, PublishedPort!]));
+    const open = ports.filter(({ HostIP }) => HostIP === undefined);
+    return Object.fromEntries(open.map(({ TargetPort, PublishedPort }) => [TargetPort, PublishedPort!]));
   }
   const isRequested = (port: number) => all.some((one) => !isIngressPort(one) && one.PublishedPort === port);
   return Object.fromEntries(

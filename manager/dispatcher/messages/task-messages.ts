@@ -10,6 +10,7 @@ import type { PortConfig__Output as WirePort } from '../../../proto/generated/do
 import type { Task__Output as WireTask } from '../../../proto/generated/docker/swarmkit/v1/Task.ts';
 import type { TaskSpec__Output as WireTaskSpec } from '../../../proto/generated/docker/swarmkit/v1/TaskSpec.ts';
 import type { TaskStatus__Output as WireTaskStatus } from '../../../proto/generated/docker/swarmkit/v1/TaskStatus.ts';
+import { withAddresses } from '../../../proto/networks/port-addresses.ts';
 import type {
   Cluster,
   Labels,
@@ -37,6 +38,8 @@ export interface TaskParts {
   readonly cluster: Cluster | undefined;
   readonly network: NetworkOf;
   readonly volumes?: readonly TaskVolume[];
+  /** Whether the task's node publishes ports on single addresses. */
+  readonly obeysAddresses?: boolean;
 }
 
 /** The task as it is sent to its node, with its last stored status. */
@@ -131,15 +134,20 @@ function wireTaskSpec(spec: TaskSpec): WireTaskSpec {
 }
 
 /** The ports of the task's own revision. Ports that the allocator assigned are stored with the service. */
-function wireEndpoint({ task, revision, service }: TaskParts): WireEndpoint {
+function wireEndpoint({ task, revision, service, obeysAddresses }: TaskParts): WireEndpoint {
   const spec = revision.Spec.EndpointSpec ?? {};
   const current = service?.Private.RevisionID === task.RevisionID ? service : undefined;
+  // The scheduler avoids a node that would open a port on all addresses, but a node can be downgraded afterwards.
+  const sent = (ports: readonly PortConfig[] = []) =>
+    (obeysAddresses ? ports : withAddresses(revision.Spec, ports).filter(({ HostIP }) => !HostIP)).map(
+      wirePort,
+    );
   return {
     spec: {
       mode: spec.Mode === 'dnsrr' ? 'DNSRR' : 'VIP',
-      ports: (spec.Ports ?? []).map(wirePort),
+      ports: sent(spec.Ports),
     },
-    ports: (current?.Endpoint.Ports ?? spec.Ports ?? []).map(wirePort),
+    ports: sent(current?.Endpoint.Ports ?? spec.Ports),
     // A stock engine uses only the last address of each network, so only IPv4 addresses are sent.
     virtual_ips: (service?.Endpoint.VirtualIPs ?? [])
       .filter((address) => !address.Addr.includes(':'))

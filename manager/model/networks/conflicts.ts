@@ -1,5 +1,7 @@
 /** Describes conflicts of published ports and of subnets. Pure. */
+
 import { overlapWithHost } from '../../../proto/networks/host-overlap.ts';
+import { hasPortAddresses } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort, portKey } from '../../../proto/networks/published-ports.ts';
 import type { NetworkId, ServiceId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode, NetworkSpec, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
@@ -18,8 +20,12 @@ export function describePortConflict(
 ): string | undefined {
   for (const port of spec.EndpointSpec?.Ports ?? []) {
     if (!port.PublishedPort) continue;
-    const inUse = (service: Service, how: string) =>
-      `port '${port.PublishedPort}' is already in use by service '${service.Spec.Name}' (${service.ID}) as ${how}`;
+    const inUse = (service: Service, how: string) => {
+      const hint = [spec, service.Spec].some(hasPortAddresses)
+        ? "; services can't share it on different addresses either: choose another number"
+        : '';
+      return `port '${port.PublishedPort}' is already in use by service '${service.Spec.Name}' (${service.ID}) as ${how}${hint}`;
+    };
     const holder = view.claims.holderOfPort(portKey(port));
     const other = holder === self ? undefined : view.get('service', holder);
     if (other) return inUse(other, 'an ingress port');

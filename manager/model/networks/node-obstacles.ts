@@ -1,5 +1,7 @@
 /** Holds back the tasks of a service when no node can publish one of its new ports. Pure. */
+
 import { whyUnpublished } from '../../../proto/networks/node-problems.ts';
+import { addressedPorts } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort, needsIngress, portKey } from '../../../proto/networks/published-ports.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
@@ -13,10 +15,12 @@ export function whyNewPortFails(view: View, service: Service): string | undefine
   if (!needsIngress(service.Spec)) return undefined;
   const ingress = view.find('network', 'ingress', 'true').map(({ ID }) => ID);
   const nodes = view.list('node');
-  const failing = (service.Endpoint.Ports ?? []).filter(isIngressPort).flatMap((port) => {
-    const reason = whyUnpublished(nodes, service.ID, portKey(port), ingress);
-    return reason === undefined ? [] : [{ port, reason }];
-  });
+  const failing = addressedPorts(service)
+    .filter(isIngressPort)
+    .flatMap((port) => {
+      const reason = whyUnpublished(nodes, service.ID, port, ingress);
+      return reason === undefined ? [] : [{ port, reason }];
+    });
   // This is asked for each placement, and a service may have many tasks.
   if (failing.length === 0) return undefined;
   const ran = new Set(

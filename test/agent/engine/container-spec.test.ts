@@ -49,6 +49,26 @@ describe('container spec', () => {
     });
   });
 
+  it('binds ports on their addresses, and those behind a proxy on the loopback address', () => {
+    const ports = [
+      { target_port: 80, published_port: 81, publish_mode: 'HOST' as const },
+      { target_port: 90, published_port: 91, publish_mode: 'INGRESS' as const },
+    ];
+    const labels = { 'shoal.publish-addresses': '127.0.0.1:81:80,[::1]:81:80,192.0.2.1:91:90' };
+    const task = wireTask('t1', 'web:1', {
+      endpoint: { spec: { ports }, ports },
+      service_annotations: { labels },
+    });
+    const { config: made } = containerRequest(task, { ...node, hasProxy: true }, nowhere, []);
+    assert.deepEqual((made.HostConfig as Record<string, unknown>).PortBindings, {
+      '80/tcp': [
+        { HostIp: '127.0.0.1', HostPort: '81' },
+        { HostIp: '::1', HostPort: '81' },
+      ],
+      '90/tcp': [{ HostIp: '127.0.0.1', HostPort: '' }],
+    });
+  });
+
   it('names and labels a container as Docker does', () => {
     const made = request({ image: 'web:1', labels: { own: 'x', 'com.docker.swarm.task.id': 'forged' } });
     assert.equal(made.name, 'web.1.t1');

@@ -142,6 +142,25 @@ describe('lab: published ports without nft', () => {
     await first.shoal('service', 'rm', 'told');
   });
 
+  it('a port on 127.0.0.1 answers only there, and so does the engine’s port behind it', async () => {
+    const host = without[1]!;
+    await create(
+      first,
+      'private',
+      '--constraint',
+      'node.hostname==h2',
+      '--publish',
+      '127.0.0.1:8086:80',
+      ...server,
+    );
+    await waitFor('it to answer', boundMs, async () => !(await answers(host, 8086, 1, host.name)).has(''));
+    assert.deepEqual([...(await answers(host, 8086, 1))], ['']);
+    const { stdout } = await host.engine('ps', '--filter', 'name=private', '--format', '{{.Ports}}');
+    assert.match(stdout, /^127\.0\.0\.1:\d+->80\/tcp\n$/);
+    assert.equal(await problemsOf('h1'), '');
+    await first.shoal('service', 'rm', 'private');
+  });
+
   it('what a proxy can’t do is refused with a reason', async () => {
     await create(first, 'dns', '--publish', '5353:53/udp', ...idle);
     await waitForReason(

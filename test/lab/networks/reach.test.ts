@@ -133,6 +133,109 @@ describe('lab: how services are reached', () => {
     }
   });
 
+  it('by a port with an address only on that address, as with docker run', async () => {
+    const short = (from: number) => [
+      `127.0.0.1:${from}:${exchangePort}`,
+      `127.0.0.1:${from}:${exchangePort}/udp`,
+      `[::1]:${from}:${exchangePort}`,
+      `${third.address}:${from + 1}:${exchangePort}`,
+      `[${ipv6Of(3)}]:${from + 2}:${exchangePort}`,
+    ];
+    const inHostMode = (text: string) =>
+      text.replace(
+        /^(.*):(\d+):(\d+)\/?(\w*)$/,
+        (_, address, number, target, protocol) =>
+          `mode=host,host_ip=${address},published=${number},target=${target},protocol=${protocol || 'tcp'}`,
+      );
+    const flags = (ports: string[]) => ports.flatMap((port) => ['-p', port]);
+    const create = (name: string, ...more: string[]) =>
+      first.shoal('service', 'create', '--detach', '--name', name, ...more, ...idle);
+    const random = `127.0.0.1::${exchangePort}`;
+    // The number of the mesh's port 8111 stays free on other addresses.
+    const beside = `[::1]:8111:${exchangePort}`;
+    await Promise.all([
+      create('meshed', '--constraint', 'node.hostname==h1', ...flags([...short(8110), random])),
+      // Only the third host has the addresses.
+      create('hosted', ...flags(short(8120).map(inHostMode))),
+      third.engine('run', '-d', '--name', 'plain', ...flags([...short(8130), beside]), ...idle),
+      // The engine's own proxy accepts its IPv6 ports, behind the host's firewall.
+      lab.allow(8122, 8132),
+    ]);
+    await first.docker('service', 'update', '--detach', '--label-add', 'team=db', 'meshed');
+    await Promise.all([
+      enterTask(first, 'meshed').then((enter) => serve(lab, enter, 'bound')),
+      enterTask(third, 'hosted').then((enter) => serve(lab, enter, 'bound')),
+      enterContainer(third, 'plain').then((enter) => serve(lab, enter, 'bound')),
+    ]);
+    const { stdout: listed } = await first.shoal(
+      'service',
+      'ls',
+      '-f',
+      'name=meshed',
+      '--format',
+      '{{.Ports}}',
+    );
+    const assigned = Number(/^127\.0\.0\.1:8110->7000\/tcp, 127\.0\.0\.1:(3\d{4})->/.exec(listed)?.[1]);
+    assert.ok(assigned, listed);
+    assert.match((await first.shoal('service', 'ps', 'hosted')).stdout, /\[::1\]:8120->7000\/tcp/);
+
+    /** The destinations that answer, as `ADDRESS +OFFSET/PROTOCOL`, for each of the three. */
+    const answering = async (from: string, addresses: string[]) => {
+      const asked = [8110, 8120, 8130].flatMap((base) =>
+        addresses.flatMap((to) =>
+          (
+            [
+              [0, 'tcp'],
+              [0, 'udp'],
+              [1, 'tcp'],
+              [2, 'tcp'],
+            ] as const
+          ).map(([offset, protocol]) => ({
+            to,
+            protocol,
+            port: base + offset,
+            base,
+            name: `${to} +${offset}/${protocol}`,
+          })),
+        ),
+      );
+      const answers = await ask(lab, ['exec', from], asked);
+      const answered = asked.filter((_, at) => namesIn(answers[at]!).length > 0);
+      return [8110, 8120, 8130].map((base) =>
+        answered.filter((one) => one.base === base).map(({ name }) => name),
+      );
+    };
+    await waitFor('the mesh to answer', boundMs, async () => {
+      const [answer] = await ask(lab, ['exec', third.name], [{ to: '127.0.0.1', port: assigned }]);
+      return namesIn(answer!).length > 0;
+    });
+    const onSwitch = (script: string) => lab.script(...outside, 'sh', '-c', script);
+    await onSwitch(
+      `sysctl -w net.ipv4.conf.br0.route_localnet=1; ip route replace table local 127.0.0.1/32 via ${third.address} src 10.77.0.1`,
+    );
+    const [own, foreign, second] = await Promise.all([
+      answering(third.name, ['127.0.0.1', '127.0.0.2', '::1', third.address, ipv6Of(3)]),
+      answering('sw', ['127.0.0.1', third.address, ipv6Of(3), first.address, ipv6Of(1)]),
+      answering('h2', ['127.0.0.1', '::1', lab.host(2).address]),
+    ]).finally(() => onSwitch('ip route delete table local 127.0.0.1/32'));
+    const onLoopback = ['127.0.0.1 +0/tcp', '127.0.0.1 +0/udp', '::1 +0/tcp'];
+    const onInterface = [`${third.address} +1/tcp`, `${ipv6Of(3)} +2/tcp`];
+    const all = [...onLoopback, ...onInterface];
+    assert.deepEqual(own, [[...onLoopback, '::1 +1/tcp', ...onInterface], all, all]);
+    assert.deepEqual(foreign, Array(3).fill(onInterface));
+    assert.deepEqual(second, [onLoopback, [], []]);
+
+    const traces = [['h2:8110'], ['--ipv6', 'h2:8110'], ['h3:8111'], ['h2:8111']];
+    const traced = await Promise.all(traces.map((words) => trace(...words)));
+    assert.deepEqual(
+      traced.map(({ Outcome }) => Outcome),
+      ['reached', 'reached', 'reached', 'broken'],
+      JSON.stringify(traced.map(wordsOf)),
+    );
+    assert.match(wordsOf(traced[3]!).join(), /on 10\.77\.0\.13: it does not have this address/);
+    await Promise.all([first.shoal('service', 'rm', 'meshed', 'hosted'), third.engine('rm', '-f', 'plain')]);
+  });
+
   it('by the virtual address, TCP and UDP, IPv4 and IPv6, from every node', async () => {
     const asked = [virtual.ipv4, virtual.ipv6].flatMap((to) =>
       protocols.map((protocol) => ({ to, protocol, servers: 2 })),

@@ -8,7 +8,6 @@ import type { NetworkTrace } from '../../../../proto/api/network-trace.ts';
 import type { NetworkProbe } from '../../../../proto/generated/shoal/v1/NetworkProbe.ts';
 import type { NetworkProbeResult } from '../../../../proto/generated/shoal/v1/NetworkProbeResult.ts';
 import { dataPlaneOf } from '../../../../proto/networks/data-plane.ts';
-import { isIngressPort } from '../../../../proto/networks/published-ports.ts';
 import type { Caller } from '../../../../proto/objects/access.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Task } from '../../../../proto/objects/objects.ts';
@@ -19,6 +18,7 @@ import { needsRole, refusalOfExec } from '../../../model/access/change-rights.ts
 import type { View } from '../../../model/view.ts';
 import type { DataPlanes } from '../../api-host.ts';
 import { type Attempt, lookupStep, withAttempts, withNote } from './probe-steps.ts';
+import { type Destination, tracedPort } from './traced-port.ts';
 
 /** The kernel sends a SYN three times within this time, which leaves a busy node half of the time for a query. */
 const timeoutMs = 4_000;
@@ -29,12 +29,6 @@ export interface ProbeContext {
   readonly view: View;
   readonly dataPlanes: DataPlanes;
   readonly caller: Caller;
-}
-
-interface Destination {
-  readonly port: number;
-  readonly protocol: 'tcp' | 'udp';
-  readonly isIpv6: boolean;
 }
 
 export async function probeFromTask(
@@ -80,19 +74,18 @@ export async function probeFromOutside(
   if (caller.Role !== 'admin') {
     return note(trace, `nothing was sent: ${needsRole(caller, 'a connection from a host', 'admin')}`);
   }
-  const published = view
-    .list('service')
-    .flatMap(({ Endpoint }) => Endpoint.Ports ?? [])
-    .find((one) => isIngressPort(one) && one.PublishedPort === port && one.Protocol === protocol);
+  const found = tracedPort(view, node, { port, protocol, isIpv6 });
+  const published = 'port' in found ? found.port : undefined;
   const targetPort = published?.TargetPort ?? port;
+  const address = published?.HostIP ?? node.Status.Addr;
   // Tasks on nodes without a routing mesh are reached through a port of their host, which the trace does not name.
   const hostAddresses = new Set(view.list('node').map(({ Status }) => Status.Addr));
   const targets = reachedAddresses(trace)
     .filter((address) => !hostAddresses.has(address))
     .slice(0, maxConnections);
-  const address = node.Status.Addr;
-  const client =
-    view.list('node').find((other) => other.ID !== node.ID && isClientFor(other, address)) ?? node;
+  // On another node, any other address may mean that node itself, or a machine outside the cluster.
+  const others = address === node.Status.Addr ? view.list('node') : [];
+  const client = others.find((other) => other.ID !== node.ID && isClientFor(other, address)) ?? node;
   const hasFamily = address.includes(':') === isIpv6;
   const [inside, outside] = await Promise.all([
     send(dataPlanes, node, {}, targets, targetPort),

@@ -14,7 +14,7 @@ import { repositoryRoot } from '../../../lab/lab.ts';
 import { here, network, sample } from '../desired-objects.ts';
 import { NetworkNamespace } from '../network-namespace.ts';
 
-/** Every kind of rule: both families, weights, encrypted and internal networks. */
+/** Every kind of rule: both families, weights, bound ports, encrypted and internal networks. */
 const complete: DesiredDataPlane = {
   ...sample,
   networks: [...sample.networks, network(4099, { isEncrypted: true, isInternal: true })],
@@ -24,7 +24,11 @@ const complete: DesiredDataPlane = {
       ...sample.services[0]!,
       id: 'weighted',
       networks: [{ networkId: 'net4098', virtualAddresses: ['10.60.2.4', 'fd00:60:2::4'], aliases: [] }],
-      ports: [{ name: '', protocol: 'tcp', targetPort: 80, publishedPort: 8082 }],
+      ports: [
+        { name: '', protocol: 'tcp', targetPort: 80, publishedPort: 8082 },
+        { name: '', protocol: 'tcp', targetPort: 80, publishedPort: 8083, address: '127.0.0.1' },
+        { name: '', protocol: 'udp', targetPort: 80, publishedPort: 8083, address: 'fd00::1' },
+      ],
       endpoints: sample.services[0]!.endpoints.map((one, index) => ({ ...one, weight: 1 + 8 * index })),
     },
   ],

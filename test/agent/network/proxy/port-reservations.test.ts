@@ -29,7 +29,6 @@ describe('reserved ports', () => {
     server.close();
     await once(server, 'close');
     assert.equal(await ports.retry(), true);
-    assert.equal(refused.size, 0);
     assert.equal((await ports.reserve([published(port)])).size, 0);
   });
 

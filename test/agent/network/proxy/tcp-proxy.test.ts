@@ -54,10 +54,14 @@ describe('a proxy of published ports', function () {
   /** Sends its name and closes the connection. */
   const named = (name: string) => task(name, (socket) => socket.end(name));
   const become = (...targets: ProxyTarget[]) =>
-    proxy.become(new Map([[port, { targets, sendsProxyHeader: false }]]));
+    proxy.become(
+      new Map([[`tcp/${port}`, { protocol: 'tcp', publishedPort: port, targets, sendsProxyHeader: false }]]),
+    );
   /** As `become`, with a header before the client's data. */
   const tell = (...targets: ProxyTarget[]) =>
-    proxy.become(new Map([[port, { targets, sendsProxyHeader: true }]]));
+    proxy.become(
+      new Map([[`tcp/${port}`, { protocol: 'tcp', publishedPort: port, targets, sendsProxyHeader: true }]]),
+    );
   /** Responds with all received data in hexadecimal digits. */
   const shown = (name: string) =>
     task(name, (socket) => {
@@ -198,7 +202,7 @@ describe('a proxy of published ports', function () {
       families.set(address, answer.slice(24, 32));
     }
     assert.deepEqual([...families.values()], ['2111000c', '21210024']);
-    assert.equal(proxy.listening.get(port)?.host, '::');
+    assert.equal(proxy.listening.get(`tcp/${port}`)?.host, '::');
   });
 
   it('forwards a failure of one side to the other', async () => {
@@ -225,7 +229,7 @@ describe('a proxy of published ports', function () {
     const other = createServer().listen(port, host);
     await once(other, 'listening');
     const target = await named('a');
-    assert.match((await become(target)).get(port) ?? '', /is held by another program on this node/);
+    assert.match((await become(target)).get(`tcp/${port}`) ?? '', /is held by another program on this node/);
     other.close();
     await once(other, 'close');
     assert.equal(proxy.listening.size, 0);
@@ -258,8 +262,10 @@ describe('published ports on nodes without a routing mesh', () => {
       [...proxiedPorts(web({ endpoints }), here)],
       [
         [
-          8080,
+          'tcp/8080',
           {
+            protocol: 'tcp',
+            publishedPort: 8080,
             targets: [
               { taskId: 't1', address: '127.0.0.1', port: 32_001 },
               { taskId: 't2', address: '192.0.2.2', port: 8080 },
@@ -275,11 +281,11 @@ describe('published ports on nodes without a routing mesh', () => {
     const state = web({ endpoints: [far, own], options: { 'shoal.ingress': 'local' } });
     assert.deepEqual(
       proxiedPorts(state, here)
-        .get(8080)
+        .get('tcp/8080')
         ?.targets.map(({ taskId }) => taskId),
       ['t1'],
     );
-    assert.deepEqual(proxiedPorts(state, 'node-9').get(8080)?.targets, []);
+    assert.deepEqual(proxiedPorts(state, 'node-9').get('tcp/8080')?.targets, []);
     assert.deepEqual(proxyProblems(state, 'node-9'), []);
   });
 
@@ -310,7 +316,7 @@ describe('published ports on nodes without a routing mesh', () => {
 
     it('lead from a node without a mesh to tasks on such nodes, because others would report this node as the client', () => {
       const state = told({ endpoints: [own, far, onMesh] });
-      const { targets = [], sendsProxyHeader } = proxiedPorts(state, here).get(8080) ?? {};
+      const { targets = [], sendsProxyHeader } = proxiedPorts(state, here).get('tcp/8080') ?? {};
       assert.deepEqual([targets.map(({ taskId }) => taskId), sendsProxyHeader], [['t1', 't2'], true]);
       const words = proxyProblems(told({ ports: [tcp], endpoints: [onMesh] }), here);
       assert.match(
@@ -325,11 +331,13 @@ describe('published ports on nodes without a routing mesh', () => {
         endpoints: [{ ...far, weight: 3 }, onMesh, { ...own, isDraining: true }, unreached],
       });
       assert.deepEqual(
-        [...proxiedPortsOfMesh(state)],
+        [...proxiedPortsOfMesh(state, here)],
         [
           [
-            8080,
+            'tcp/8080',
             {
+              protocol: 'tcp',
+              publishedPort: 8080,
               targets: [
                 { taskId: 't2', address: '192.0.2.2', port: 8080, weight: 3 },
                 { taskId: 't5', address: '10.60.1.5', port: 80 },
@@ -341,14 +349,14 @@ describe('published ports on nodes without a routing mesh', () => {
       );
       assert.deepEqual(meshProblems(told({ endpoints: [own] })), []);
       for (const other of [{}, { 'shoal.ingress': 'local' }]) {
-        assert.equal(proxiedPortsOfMesh(told({ endpoints: [onMesh], options: other })).size, 0);
+        assert.equal(proxiedPortsOfMesh(told({ endpoints: [onMesh], options: other }), here).size, 0);
       }
-      assert.equal(proxiedPortsOfMesh({ ...state, networks: [network(4098)] }).size, 0);
+      assert.equal(proxiedPortsOfMesh({ ...state, networks: [network(4098)] }, here).size, 0);
     });
 
     it('are compared with the present ones: opened, other targets, closed', () => {
-      const one = proxiedPortsOfMesh(told({ endpoints: [onMesh] }));
-      const both = proxiedPortsOfMesh(told({ endpoints: [{ ...far, weight: 2 }, onMesh] }));
+      const one = proxiedPortsOfMesh(told({ endpoints: [onMesh] }), here);
+      const both = proxiedPortsOfMesh(told({ endpoints: [{ ...far, weight: 2 }, onMesh] }), here);
       const head = ' with a PROXY protocol header';
       assert.deepEqual(proxyDifference(one, one), []);
       assert.deepEqual(proxyDifference(one, new Map()), [`shoald proxy tcp/8080 to 10.60.1.5:80${head}`]);
@@ -376,7 +384,7 @@ describe('published ports on nodes without a routing mesh', () => {
             isDraining,
           }));
           const serving = endpoints.filter((each) => !each.isDraining);
-          const found = proxiedPortsOfMesh(told({ endpoints })).get(8080)?.targets ?? [];
+          const found = proxiedPortsOfMesh(told({ endpoints }), here).get('tcp/8080')?.targets ?? [];
           assert.deepEqual(
             found.map(({ taskId, address, weight }) => [taskId, address, weight]),
             serving.map(({ taskId, addresses, host: onHost, weight }) => [

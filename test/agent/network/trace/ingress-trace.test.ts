@@ -32,7 +32,9 @@ function held(state: DesiredDataPlane): TraceContext {
     firewalls: {},
   };
   const proxied = new Map(
-    [...proxiedPortsOfMesh(state)].map(([port, one]) => [port, { ...one, host: bothFamilies }] as const),
+    [...proxiedPortsOfMesh(state, options.nodeId)].map(
+      ([port, one]) => [port, { ...one, host: bothFamilies }] as const,
+    ),
   );
   return { desired: state, actual, options, proxied };
 }
@@ -184,7 +186,7 @@ describe('a trace from outside', () => {
         /^✘ service web has no healthy task: the TCP proxy of shoald .* resets it$/,
       );
       const [entry] = [...sight.proxied.values()];
-      const ipv4 = { ...sight, proxied: new Map([[8080, { ...entry!, host: '0.0.0.0' }]]) };
+      const ipv4 = { ...sight, proxied: new Map([['tcp/8080', { ...entry!, host: '0.0.0.0' }]]) };
       assert.match(
         wordsOf(traceFromOutside({ ...asked, isIpv6: true }, ipv4)).at(-1) ?? '',
         /^✘ the TCP proxy of shoald listens on port 8080\/tcp over IPv4 only/,

@@ -190,6 +190,12 @@ export const exceptions: readonly Exception[] = [
     explains: updated(/^--publish-rm=\d+(?:\/\w+)?$/, /^--publish=mode=host/),
   },
   {
+    flags: '`--publish` with a host address, such as `127.0.0.1:8080:80`',
+    docker: 'refused',
+    shoal: 'published only on that address',
+    explains: given(/^--publish(?:-add|-rm)?=[\d.]+:\d*:/),
+  },
+  {
     flags: '`--network` or `--generic-resource` twice for the same one',
     docker: 'refused; `service create` attaches to a network twice',
     shoal: 'the last one counts',

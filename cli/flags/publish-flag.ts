@@ -1,0 +1,63 @@
+/** Applies `--publish`, `--publish-add` and `--publish-rm` to the ports of a spec and to the label with their addresses. Pure. */
+import {
+  checkPortAddresses,
+  isWildcard,
+  portAddressesLabel,
+  splitAddresses,
+  withAddresses,
+} from '../../proto/networks/port-addresses.ts';
+import type { PortConfig, ServiceSpec } from '../../proto/objects/objects.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
+import type { AddressedPort } from '../../proto/syntax/port-syntax.ts';
+import { parsePublish } from './value-parsers.ts';
+
+const keyOf = (port: PortConfig): string =>
+  `${port.TargetPort}/${port.Protocol ?? 'tcp'}/${port.PublishedPort ?? ''}`;
+
+/**
+ * Adds ports, each in place of the one with the same numbers. As with the docker CLI, a port that is given without an
+ * address keeps the addresses that it has, so only 0.0.0.0 makes it public.
+ */
+export function withPublished(spec: ServiceSpec, values: readonly string[]): ServiceSpec {
+  const given = groupBy(values.flatMap(parsePublish), keyOf);
+  const kept = (spec.EndpointSpec?.Ports ?? []).filter((port) => !given.has(keyOf(port)));
+  const isPlain = (group: readonly AddressedPort[]) => group.every(({ HostIP }) => HostIP === undefined);
+  const last = [...given.values()].map((group) => group.at(-1)!);
+  const next = { ...spec, EndpointSpec: { Ports: [...kept, ...last] } };
+  checkPortAddresses(next);
+  const inherited = groupBy(withAddresses(next, last), keyOf);
+  const added = [...given].flatMap(([key, group]) => (isPlain(group) ? inherited.get(key)! : group));
+  return withPorts(spec, [...withAddresses(next, kept), ...added]);
+}
+
+export function withoutPublished(spec: ServiceSpec, values: readonly string[]): ServiceSpec {
+  checkPortAddresses(spec);
+  const gone = values.map(portFilter);
+  return withPorts(
+    spec,
+    withAddresses(spec).filter((port) => !gone.some((isGone) => isGone(port))),
+  );
+}
+
+/**
+ * What tells the ports that `--publish-rm value` removes. A target port alone means its ports in host mode, too. With an
+ * address, a port stays on its other addresses.
+ */
+function portFilter(value: string): (port: AddressedPort) => boolean {
+  const named = parsePublish(value);
+  const isTarget = /^\d+(?:\/\w+)?$/.test(value);
+  return ({ TargetPort, Protocol = 'tcp', PublishMode = 'ingress', HostIP }) =>
+    named.some(
+      (one) =>
+        TargetPort === one.TargetPort &&
+        Protocol === one.Protocol &&
+        (isTarget || PublishMode === one.PublishMode) &&
+        (one.HostIP === undefined || HostIP === (isWildcard(one.HostIP) ? undefined : one.HostIP)),
+    );
+}
+
+function withPorts(spec: ServiceSpec, ports: readonly AddressedPort[]): ServiceSpec {
+  const { [portAddressesLabel]: _before, ...others } = spec.Labels ?? {};
+  const { Ports, Labels } = splitAddresses(ports);
+  return { ...spec, Labels: { ...others, ...Labels }, EndpointSpec: { ...spec.EndpointSpec, Ports } };
+}

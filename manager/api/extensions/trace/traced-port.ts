@@ -1,0 +1,46 @@
+/** Finds what a connection to a published port of a node goes to. Pure. */
+import { hasAddress, obeysAddresses } from '../../../../proto/networks/node-addresses.ts';
+import { addressedPorts, isLoopback } from '../../../../proto/networks/port-addresses.ts';
+import { isIngressPort } from '../../../../proto/networks/published-ports.ts';
+import type { ClusterNode, Service } from '../../../../proto/objects/objects.ts';
+import { isIpv6 } from '../../../../proto/syntax/ip-address.ts';
+import type { AddressedPort } from '../../../../proto/syntax/port-syntax.ts';
+import type { View } from '../../../model/view.ts';
+
+export interface Destination {
+  readonly port: number;
+  readonly protocol: 'tcp' | 'udp';
+  readonly isIpv6: boolean;
+}
+
+/** The port in ingress mode, with the address that says most about `node` if it has several; or why there is none. */
+export function tracedPort(
+  view: View,
+  node: ClusterNode,
+  to: Destination,
+): { readonly service: Service; readonly port: AddressedPort } | { readonly fault: string } {
+  const name = `port ${to.port}/${to.protocol}`;
+  const publishing = view
+    .list('service')
+    .flatMap((service) => addressedPorts(service).map((port) => ({ service, port })))
+    .filter(({ port }) => port.PublishedPort === to.port && port.Protocol === to.protocol);
+  const [first] = publishing;
+  if (first === undefined) return { fault: `no service publishes ${name}` };
+  const { service } = first;
+  const addresses = publishing.flatMap((one) => (one.service === service && one.port.HostIP) || []);
+  const only = addresses.length === 0 ? '' : ` only on ${addresses.join(' and ')}`;
+  const what = `service ${service.Spec.Name} publishes ${name}${only}`;
+  if (!isIngressPort(first.port)) {
+    return {
+      fault: `${what} in mode=host: only nodes that run one of its tasks answer on it, and their engine forwards the connection`,
+    };
+  }
+  if (addresses.length === 0) return first;
+  if (!obeysAddresses(node))
+    return { fault: `${what}, and the node keeps it closed: it needs shoald 0.3.0 or newer` };
+  const ofFamily = addresses.filter((address) => isIpv6(address) === to.isIpv6);
+  const own = ofFamily.filter((address) => hasAddress(node, address));
+  const HostIP = own.find((address) => !isLoopback(address)) ?? own[0] ?? ofFamily[0];
+  if (HostIP === undefined) return { fault: `${what}: trace it ${to.isIpv6 ? 'without' : 'with'} --ipv6` };
+  return { service, port: { ...first.port, HostIP } };
+}

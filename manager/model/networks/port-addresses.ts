@@ -1,0 +1,103 @@
+/** What keeps a cluster from publishing ports on the addresses that a service asks for, in words. Pure. */
+import { dataPlaneOf, hasRoutingMesh, isProxy } from '../../../proto/networks/data-plane.ts';
+import { hasAddress, obeysAddresses } from '../../../proto/networks/node-addresses.ts';
+import {
+  addressedPortText,
+  hasPortAddresses,
+  withAddresses,
+} from '../../../proto/networks/port-addresses.ts';
+import { isIngressPort } from '../../../proto/networks/published-ports.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
+import type { ClusterNode, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { isIpv6 } from '../../../proto/syntax/ip-address.ts';
+import type { AddressedPort } from '../../../proto/syntax/port-syntax.ts';
+import { featureVersionOf } from '../feature-version.ts';
+import type { View } from '../view.ts';
+import { ingressNetwork } from './network-attachment.ts';
+
+/** Managers of earlier feature versions ignore the label, and any manager may become the leader. */
+const firstFeatureVersion = 2;
+
+function boundPorts(spec: ServiceSpec): (AddressedPort & { HostIP: string })[] {
+  return withAddresses(spec).flatMap(({ HostIP, ...port }) => (HostIP ? [{ ...port, HostIP }] : []));
+}
+
+/** Throws ShoalError when the cluster would open a port on other addresses, or on none. */
+export function requirePortAddresses(view: View, spec: ServiceSpec): void {
+  const ports = boundPorts(spec);
+  if (ports[0] && featureVersionOf(view) < firstFeatureVersion) {
+    throw new ShoalError(
+      'failed-precondition',
+      `port ${addressedPortText(ports[0])} can't be published until all managers run Shoal 0.3.0 or newer, because an older manager would open it on all addresses: upgrade the managers (docs/upgrade.md)`,
+    );
+  }
+  for (const port of ports.filter(isIngressPort)) {
+    const fault = ingressFault(view, spec, port);
+    if (fault === undefined) continue;
+    throw new ShoalError(
+      'invalid-argument',
+      `port ${addressedPortText(port)} can't be published in ingress mode, because ${fault}: publish it in mode=host`,
+    );
+  }
+}
+
+function ingressFault(
+  view: View,
+  spec: ServiceSpec,
+  { HostIP, Protocol = 'tcp' }: AddressedPort,
+): string | undefined {
+  if (Protocol === 'sctp') return 'only Docker’s own agent forwards SCTP, and it ignores the address';
+  if (HostIP === '::1') return Protocol === 'tcp' ? undefined : 'nodes forward only TCP from ::1';
+  if (!isIpv6(HostIP ?? '') || serviceOption(spec.Labels, 'ingress') === 'proxy-protocol') return undefined;
+  const subnets = ingressNetwork(view)?.IPAMOptions.Configs ?? [];
+  return subnets.some(({ Subnet = '' }) => isIpv6(Subnet)) ? undefined : 'the ingress network has no IPv6';
+}
+
+/** Warnings about `spec` before it is stored: ports that become public, and nodes on which ports stay closed. */
+export function portAddressWarnings(view: View, spec: ServiceSpec): string[] {
+  const warnings = [...lostAddresses(view, spec), ...(hasPortAddresses(spec) ? closedPorts(view, spec) : [])];
+  return warnings.map((warning) => `service ${spec.Name}: ${warning}`);
+}
+
+/** `docker stack deploy` leaves the addresses of a file out, and so removes them from the service. */
+function lostAddresses(view: View, spec: ServiceSpec): string[] {
+  const before = view.find('service', 'name', spec.Name)[0]?.Spec;
+  if (before === undefined || !hasPortAddresses(before)) return [];
+  const open = new Set(withAddresses(spec).map(addressedPortText));
+  const lost = boundPorts(before).find(({ HostIP: _, ...port }) => open.has(addressedPortText(port)));
+  return lost
+    ? [`port ${addressedPortText(lost)} loses its address, and will answer on all addresses of the nodes`]
+    : [];
+}
+
+function closedPorts(view: View, spec: ServiceSpec): string[] {
+  const ports = boundPorts(spec);
+  const nodes = view.list('node');
+  const unknown = [...new Set(ports.map(({ HostIP }) => HostIP))]
+    .filter((address) => !nodes.some((node) => hasAddress(node, address)))
+    .map(
+      (address) => `no node has reported the address ${address}; its ports answer only on a node that has it`,
+    );
+  const meshPorts = ports.filter(isIngressPort);
+  const about = (test: (node: ClusterNode) => boolean, what: string) => {
+    const [first, ...others] = nodes.filter(
+      (node) => test(node) && meshPorts.some(({ HostIP }) => hasAddress(node, HostIP)),
+    );
+    const more = others.length === 0 ? '' : ` and ${others.length} more`;
+    return first ? [`on node ${nodeName(first)}${more}, ports with an address ${what}`] : [];
+  };
+  const publishes = (node: ClusterNode) => hasRoutingMesh(dataPlaneOf(node)) || isProxy(node);
+  return [
+    ...unknown,
+    ...about(
+      (node) => publishes(node) && !obeysAddresses(node),
+      'stay closed, because they need shoald 0.3.0 or newer',
+    ),
+    ...about(
+      (node) => nodes.length > 1 && isProxy(node) && obeysAddresses(node),
+      'reach only the tasks of the same node, because it has no overlay networks',
+    ),
+  ];
+}

@@ -1,0 +1,27 @@
+/** Which nodes can publish a port on a given host address. Pure. */
+import { engineBridge } from '../objects/host-networks.ts';
+import type { ClusterNode } from '../objects/objects.ts';
+import { hasCapability } from '../options/agent-capabilities.ts';
+import { contains, hostOf, parseAddress } from '../syntax/ip-address.ts';
+import { rangeOf } from './host-overlap.ts';
+import { isLoopback } from './port-addresses.ts';
+
+export function obeysAddresses({ Description }: ClusterNode): boolean {
+  return hasCapability(Description.Engine.Labels, 'port-addresses');
+}
+
+/** Whether the node is known to have the address. Nodes without overlay networks tell only the one from which they connect. */
+export function hasAddress({ Status, HostNetworks = [] }: ClusterNode, address: string): boolean {
+  if (isLoopback(address) || Status.Addr === address) return true;
+  return HostNetworks.some((entry) => {
+    if (entry.Kind === 'address') return hostOf(entry.Address) === address;
+    // Of the engine's bridges only the routes are reported.
+    const range = engineBridge.test(entry.Device ?? '') && rangeOf(entry);
+    return range && contains(range, parseAddress(address)!);
+  });
+}
+
+/** Whether the node is meant to answer a port on `address`; undefined stands for all addresses. */
+export function answersOn(node: ClusterNode, address: string | undefined): boolean {
+  return address === undefined || (obeysAddresses(node) && hasAddress(node, address));
+}

@@ -1,0 +1,77 @@
+/** Ports on one address, in the parts of the agent. test/lab/networks/reach.test.ts sends packets to them. */
+import assert from 'node:assert/strict';
+import { mkdtemp, readFile, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { DesiredDataPlane, PublishedPort } from '../../../agent/network/desired-state.ts';
+import { reportedProblems } from '../../../agent/network/problem-report.ts';
+import { PortReservations } from '../../../agent/network/proxy/port-reservations.ts';
+import { proxiedPorts, proxyProblems } from '../../../agent/network/proxy/proxied-ports.ts';
+import { StateFile } from '../../../agent/network/state-file.ts';
+import { realClock } from '../../../cli/runtime.ts';
+import { silentLog } from '../../../proto/runtime/runtime.ts';
+import { desired, endpoint, here, service } from './desired-objects.ts';
+
+const open: PublishedPort = { name: '', protocol: 'tcp', targetPort: 90, publishedPort: 91 };
+const on = (address: string): PublishedPort => ({ ...open, targetPort: 80, publishedPort: 28_431, address });
+
+describe('a bound port', () => {
+  it('is saved where an agent of 0.2.0 does not find it, and read again', async () => {
+    const folder = await mkdtemp(join(tmpdir(), 'shoal-bound-'));
+    try {
+      const file = new StateFile({ folder, clock: realClock, log: silentLog });
+      const state = desired([], [service('web', { ports: [open, on('127.0.0.1')] })]);
+      file.keep(state);
+      await file.flush();
+      const stored = JSON.parse(await readFile(join(folder, 'network.json'), 'utf8')) as DesiredDataPlane;
+      assert.deepEqual(stored.services[0]?.ports, [open]);
+      assert.deepEqual(await file.read(), state);
+    } finally {
+      await rm(folder, { recursive: true });
+    }
+  });
+
+  it('is reserved only on its address, and waits silently for an address that the host lacks', async () => {
+    const [first, second] = [new PortReservations(), new PortReservations()];
+    try {
+      assert.equal((await first.reserve([on('127.0.0.71')])).size, 0);
+      const ports = [on('127.0.0.71'), on('127.0.0.72'), on('203.0.113.7')];
+      const message =
+        'port 28431/tcp on 127.0.0.71 is held by another program on this node: stop that program, or publish another port';
+      assert.deepEqual(
+        [...(await second.reserve(ports))],
+        [
+          ['tcp/28431 on 127.0.0.71', message],
+          ['tcp/28431 on 203.0.113.7', undefined],
+        ],
+      );
+      assert.deepEqual(
+        reportedProblems(
+          desired([], [service('web', { ports })]),
+          [],
+          new Map([['tcp/28431 on 127.0.0.71', message]]),
+        ),
+        [{ message, service_id: 'idweb', port: 'tcp/28431' }],
+      );
+    } finally {
+      first.stop();
+      second.stop();
+    }
+  });
+
+  it('leads from a proxy only to the tasks of its own node', () => {
+    const endpoints = [here, 'node-2'].map((nodeId) =>
+      endpoint('', '', {
+        taskId: nodeId,
+        nodeId,
+        addresses: {},
+        host: { address: '192.0.2.1', ports: { 80: 40_000 } },
+      }),
+    );
+    const state = desired([], [service('web', { ports: [on('127.0.0.1')], endpoints })]);
+    assert.deepEqual(proxiedPorts(state, here).get('tcp/28431 on 127.0.0.1')?.targets, [
+      { taskId: here, address: '127.0.0.1', port: 40_000 },
+    ]);
+    assert.deepEqual(proxyProblems(state, 'node-3'), []);
+  });
+});

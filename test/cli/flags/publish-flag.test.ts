@@ -1,0 +1,45 @@
+import assert from 'node:assert/strict';
+import { withoutPublished, withPublished } from '../../../cli/flags/publish-flag.ts';
+import { ingressPorts } from '../../../cli/output/task-table.ts';
+import { portAddressesLabel, withAddresses } from '../../../proto/networks/port-addresses.ts';
+import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+
+const empty: ServiceSpec = {
+  Name: 'web',
+  Labels: {},
+  TaskTemplate: { ContainerSpec: { Image: 'web' } },
+  Mode: {},
+};
+const both = withPublished(empty, ['127.0.0.1:81:80', '[::1]:81:80']);
+const listed = (spec: ServiceSpec) => ingressPorts(withAddresses(spec));
+
+describe('--publish with an address', () => {
+  for (const [value, expected] of [
+    ['91-92:90-91', '127.0.0.1:81->80/tcp, [::1]:81->80/tcp, *:91-92->90-91/tcp'],
+    ['81:80', '127.0.0.1:81->80/tcp, [::1]:81->80/tcp'],
+    ['192.0.2.1:81:80', '192.0.2.1:81->80/tcp'],
+    ['0.0.0.0:81:80', '*:81->80/tcp'],
+  ] as const) {
+    it(`and --publish-add ${value} give ${expected}`, () => {
+      assert.equal(listed(withPublished(both, [value])), expected);
+    });
+  }
+
+  for (const [value, expected] of [
+    ['80', ''],
+    ['[::1]:81:80', '127.0.0.1:81->80/tcp'],
+    ['0.0.0.0:81:80', '127.0.0.1:81->80/tcp, [::1]:81->80/tcp'],
+  ] as const) {
+    it(`and --publish-rm ${value} give ${expected || 'no port'}`, () => {
+      const spec = withoutPublished(both, [value]);
+      assert.equal(listed(spec), expected);
+      assert.equal(portAddressesLabel in spec.Labels, expected !== '');
+    });
+  }
+
+  it('does not drop an entry of the label that names the wrong port', () => {
+    const labelled = { ...empty, Labels: { [portAddressesLabel]: '127.0.0.1:81:80' } };
+    assert.equal(listed(withPublished(labelled, ['81:80'])), '127.0.0.1:81->80/tcp');
+    assert.throws(() => withPublished(labelled, ['82:80']), /is not a port of the service/);
+  });
+});

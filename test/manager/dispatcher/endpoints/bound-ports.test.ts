@@ -1,0 +1,65 @@
+/** What nodes are sent about a port with an address: nothing that an older agent would open on all addresses. */
+import assert from 'node:assert/strict';
+import { AssignmentSet } from '../../../../manager/dispatcher/assignments.ts';
+import { serviceStateOf } from '../../../../manager/dispatcher/endpoints/endpoint-state.ts';
+import { portAddressesLabel } from '../../../../proto/networks/port-addresses.ts';
+import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
+import { makeRevision, TestBed } from '../cluster.ts';
+import {
+  overlayLabels,
+  overlayNetwork,
+  overlayNode,
+  overlayService,
+  overlayTask,
+} from '../endpoint-objects.ts';
+
+function cluster(capabilities: string) {
+  const Ports = [80, 90].map((TargetPort) => ({ TargetPort, PublishedPort: TargetPort + 1 }));
+  const [service, network, node] = [overlayService(), overlayNetwork(), overlayNode(1)];
+  const Spec = {
+    ...service.Spec,
+    Labels: { [portAddressesLabel]: '127.0.0.1:81:80' },
+    EndpointSpec: { Ports },
+  };
+  const Engine = {
+    ...node.Description.Engine,
+    Labels: { ...overlayLabels, [capabilitiesLabel]: capabilities },
+  };
+  const bed = new TestBed();
+  bed.commit(
+    { op: 'create', kind: 'network', object: { ...network, Spec: { ...network.Spec, Ingress: true } } },
+    { op: 'create', kind: 'revision', object: { ...makeRevision('revision1'), Spec } },
+    { op: 'create', kind: 'service', object: { ...service, Spec, Endpoint: { ...service.Endpoint, Ports } } },
+    { op: 'create', kind: 'node', object: { ...node, Description: { ...node.Description, Engine } } },
+    { op: 'create', kind: 'task', object: overlayTask('t1', 'n1', '10.1.0.11') },
+  );
+  return { store: bed.store, service, node };
+}
+
+describe('dispatcher: a port with an address', () => {
+  it('is not among the ports that older agents read, and no way from a proxy to the task', () => {
+    const { store, service } = cluster('port-addresses');
+    const state = serviceStateOf(store, service.ID);
+    assert.deepEqual(state?.ports, [{ name: '', protocol: 'tcp', target_port: 90, published_port: 91 }]);
+    assert.deepEqual(state.bound_ports, [
+      { name: '', protocol: 'tcp', target_port: 80, published_port: 81, address: '127.0.0.1' },
+    ]);
+    assert.deepEqual(state.endpoints?.[0]?.host_ports, { 90: 91 });
+  });
+
+  for (const [capabilities, expected] of [
+    ['port-addresses', [81, 91]],
+    ['privileges', [91]],
+  ] as const) {
+    it(`is ${expected.length === 1 ? 'not ' : ''}in the task of an agent that has ${capabilities}`, () => {
+      const { store, node } = cluster(capabilities);
+      const { endpoint } = new AssignmentSet(node.ID).complete(store).changes?.[0]?.assignment?.task ?? {};
+      for (const ports of [endpoint?.ports, endpoint?.spec?.ports]) {
+        assert.deepEqual(
+          ports?.map((port) => port.published_port),
+          expected,
+        );
+      }
+    });
+  }
+});

@@ -1,0 +1,49 @@
+import assert from 'node:assert/strict';
+import { NodeTable } from '../../../manager/scheduler/node-table.ts';
+import { schedule } from '../../../manager/scheduler/scheduler.ts';
+import { portAddressesLabel } from '../../../proto/networks/port-addresses.ts';
+import { asId, type NetworkId } from '../../../proto/objects/ids.ts';
+import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
+import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
+import { type NodeOver, newId, now, World } from './world.ts';
+
+function agent(EngineVersion: string, plane: string, capabilities = 'port-addresses'): NodeOver {
+  const Labels = { [engineIdLabel]: 'engine', [dataPlaneLabel]: plane, [capabilitiesLabel]: capabilities };
+  return { Description: { Engine: { EngineVersion, Labels } } };
+}
+
+const withRules: NodeOver = {
+  ...agent('20.10.24', 'vxlan'),
+  Attachments: [{ NetworkID: asId<NetworkId>('mesh'), Addresses: [] }],
+  HostNetworks: [
+    { Kind: 'address', Address: '192.0.2.1/24' },
+    { Kind: 'route', Address: '172.17.0.0/16', Device: 'docker0' },
+  ],
+};
+
+describe('scheduler: a port in host mode with an address', () => {
+  const rows: [what: string, node: NodeOver, address: string, obstacle?: RegExp][] = [
+    ['a stock engine', {}, '127.0.0.1', /only on 127\.0\.0\.1, and 1 node has Docker's own agent/],
+    ['an agent of 0.2.0', agent('28.5.2', 'vxlan', 'privileges'), '127.0.0.1', /an older shoald/],
+    ['an old engine without our rules', agent('26.1.5', 'proxy'), '127.0.0.1', /older than 28/],
+    ['an old engine with our rules', withRules, '127.0.0.1'],
+    ['a new engine without our rules', agent('28.5.2', 'proxy'), '127.0.0.1'],
+    ['a node with the address', withRules, '192.0.2.1'],
+    ['a node whose engine has the address', withRules, '172.17.0.1'],
+    ['a node without the address', withRules, '192.0.2.2', /1 node has no address 192\.0\.2\.2/],
+    ['a node that does not report its addresses', agent('28.5.2', 'proxy'), '192.0.2.2'],
+  ];
+  for (const [what, node, address, obstacle] of rows) {
+    it(`is ${obstacle ? 'not ' : ''}placed on ${what}`, () => {
+      const world = new World().node('n1', node).service('db', {
+        Labels: { [portAddressesLabel]: `${address}:81:80` },
+        EndpointSpec: { Ports: [{ TargetPort: 80, PublishedPort: 81, PublishMode: 'host' }] },
+      });
+      world.waiting('db', 1);
+      world.apply(schedule(world.store, world.store.list('task'), NodeTable.build(world.store), now, newId));
+      const [task] = world.store.list('task');
+      assert.equal(task?.NodeID, obstacle ? undefined : 'n1');
+      if (obstacle) assert.match(task?.Status.Err ?? '', obstacle);
+    });
+  }
+});
