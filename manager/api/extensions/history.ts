@@ -9,6 +9,7 @@ import { deploymentsOf, inferredDeployments } from '../../stack/deployments.ts';
 import { rollBackStack } from '../../stack/rollback.ts';
 import type { ApiHost } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
+import { commitPlanned } from '../http/replanning.ts';
 import { authorOf, commit, idMaker, managedCluster, pathOf, query, versionOf } from '../http/request.ts';
 import { acceptServiceSpec, checkAllowed } from '../validation/spec-validation.ts';
 import { stackSummaryAnswer } from './stacks.ts';
@@ -76,14 +77,15 @@ export function historyRoutes(host: ApiHost): Router {
   });
   routes.post('/stacks/:name/rollback', async (request, response) => {
     const to = readNumber(query(request, 'to'));
-    const cluster = await managedCluster(host, request);
-    const by = authorOf(request, cluster);
-    const options = { by, now: host.clock.now(), newId: idMaker(host) };
-    const { changes, summary } = rollBackStack(cluster.store, pathOf(request, 'name'), to, options);
-    for (const change of changes) {
-      if (change.kind === 'service' && 'object' in change) checkAllowed(cluster.store, change.object.Spec);
-    }
-    if (changes.length > 0) await commit(cluster, changes);
+    const { summary } = await commitPlanned(host, request, (cluster) => {
+      const by = authorOf(request, cluster);
+      const options = { by, now: host.clock.now(), newId: idMaker(host) };
+      const planned = rollBackStack(cluster.store, pathOf(request, 'name'), to, options);
+      for (const change of planned.changes) {
+        if (change.kind === 'service' && 'object' in change) checkAllowed(cluster.store, change.object.Spec);
+      }
+      return planned;
+    });
     response.json(stackSummaryAnswer(summary));
   });
   return routes;

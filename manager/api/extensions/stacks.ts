@@ -14,7 +14,8 @@ import { planStack } from '../../stack/plan.ts';
 import { removeStack } from '../../stack/removal.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { planOf, requirePlan } from '../http/plans.ts';
-import { authorOf, commit, idMaker, jsonBody, managedCluster, pathOf, query } from '../http/request.ts';
+import { commitPlanned } from '../http/replanning.ts';
+import { authorOf, idMaker, jsonBody, managedCluster, pathOf, query } from '../http/request.ts';
 import {
   readConfigSpec,
   readNetworkSpec,
@@ -45,14 +46,13 @@ export function stackRoutes(host: ApiHost): Router {
     response.json(await deploy(host, request));
   });
   routes.post('/stacks/:name/plan', async (request, response) => {
-    const { cluster, planned } = await planDeploy(host, request);
+    const plan = deployPlanner(host, request);
+    const cluster = await managedCluster(host, request);
+    const planned = plan(cluster);
     response.json({ ...planned.answer, ...planOf(cluster, planned.changes, planned.answer) });
   });
   routes.delete('/stacks/:name', async (request, response) => {
-    const cluster = await managedCluster(host, request);
-    const { changes, summary: removed } = removeStack(cluster.store, pathOf(request, 'name'));
-    await commit(cluster, changes);
-    response.json(stackSummaryAnswer(removed));
+    response.json(stackSummaryAnswer(await remove(host, request)));
   });
   return routes;
 }
@@ -62,40 +62,65 @@ export function stackRoutes(host: ApiHost): Router {
  * those of that plan.
  */
 async function deploy(host: ApiHost, request: Request): Promise<DeployAnswer> {
-  const { cluster, planned } = await planDeploy(host, request);
-  const { changes, answer } = planned;
+  const plan = deployPlanner(host, request);
   const version = query(request, 'planVersion');
-  if (version !== '') requirePlan(planOf(cluster, changes, answer), version);
-  if (changes.length > 0) await commit(cluster, changes);
+  const { answer } = await commitPlanned(host, request, (cluster) => {
+    const planned = plan(cluster);
+    if (version !== '') requirePlan(planOf(cluster, planned.changes, planned.answer), version);
+    return planned;
+  });
   return answer;
 }
 
-interface PlannedDeploy {
-  readonly cluster: ManagedCluster;
-  readonly planned: { readonly changes: readonly Change[]; readonly answer: DeployAnswer };
+/**
+ * The store does not refuse a removal because a deploy has added objects since its plan. These objects are then left
+ * without the stack's own object, which a deploy after the removal would have created again.
+ */
+async function remove(host: ApiHost, request: Request): Promise<StackSummary> {
+  const name = pathOf(request, 'name');
+  const { summary: first } = await commitPlanned(host, request, ({ store }) => removeStack(store, name));
+  const { summary: rest } = await commitPlanned(host, request, ({ store }) =>
+    !stackObject(store, name) && hasParts(store, name)
+      ? removeStack(store, name)
+      : { changes: [], summary: undefined },
+  );
+  return { ...first, removed: [...first.removed, ...(rest?.removed ?? [])] };
 }
 
-async function planDeploy(host: ApiHost, request: Request): Promise<PlannedDeploy> {
+interface PlannedDeploy {
+  readonly changes: readonly Change[];
+  readonly answer: DeployAnswer;
+}
+
+/** Reads the request, and returns the function that plans its deploy for the cluster's present state. */
+function deployPlanner(host: ApiHost, request: Request): (cluster: ManagedCluster) => PlannedDeploy {
   const name = pathOf(request, 'name');
   checkStackName(name);
   const body = readStack(jsonBody(request));
   const compiled = readCompiled(name, body);
-  const cluster = await managedCluster(host, request);
   const credentials = registryAuthOf(request);
-  const services = compiled.services.map((spec) => {
-    const existing = cluster.store.find('service', 'name', spec.Name)[0];
-    const given = body.Credentials?.[spec.Name] ?? credentials;
-    return withCredentials(spec, given || storedCredentials(existing?.Spec));
-  });
-  const { changes, summary: named } = planStack(cluster.store, name, { ...compiled, services }, body.Source, {
-    prune: body.Prune === true,
-    by: authorOf(request, cluster),
-    now: host.clock.now(),
-    newId: idMaker(host),
-    check: stackObjectChecks(cluster.store),
-  });
-  const warnings = [...named.warnings, ...mountWarningsAfter(cluster.store, changes, services)];
-  return { cluster, planned: { changes, answer: stackSummaryAnswer({ ...named, warnings }) } };
+  return (cluster) => {
+    const services = compiled.services.map((spec) => {
+      const existing = cluster.store.find('service', 'name', spec.Name)[0];
+      const given = body.Credentials?.[spec.Name] ?? credentials;
+      return withCredentials(spec, given || storedCredentials(existing?.Spec));
+    });
+    const { changes, summary: named } = planStack(
+      cluster.store,
+      name,
+      { ...compiled, services },
+      body.Source,
+      {
+        prune: body.Prune === true,
+        by: authorOf(request, cluster),
+        now: host.clock.now(),
+        newId: idMaker(host),
+        check: stackObjectChecks(cluster.store),
+      },
+    );
+    const warnings = [...named.warnings, ...mountWarningsAfter(cluster.store, changes, services)];
+    return { changes, answer: stackSummaryAnswer({ ...named, warnings }) };
+  };
 }
 
 function readCompiled(name: string, { Compiled, Source }: StackRequest): CompiledStack {
@@ -150,11 +175,12 @@ function stackNames(view: View): string[] {
 }
 
 function requireStack(view: View, name: string): string {
-  const isKnown =
-    view.find('stack', 'name', name).length > 0 ||
-    parts.some((kind) => view.find(kind, 'stack', name).length > 0);
-  if (!isKnown) throw new ShoalError('not-found', `stack ${name} not found`);
-  return name;
+  if (stackObject(view, name) || hasParts(view, name)) return name;
+  throw new ShoalError('not-found', `stack ${name} not found`);
+}
+
+function hasParts(view: View, name: string): boolean {
+  return parts.some((kind) => view.find(kind, 'stack', name).length > 0);
 }
 
 function stackObject(view: View, name: string): Stack | undefined {
