@@ -40,6 +40,10 @@ export interface AgentStatus {
   readonly atMs: number;
   readonly container?: { readonly id: string; readonly pid: number; readonly exitCode: number };
   readonly ports?: ContainerState['ports'];
+  /** The digests of its container's image; absent when the task names a digest. */
+  readonly imageDigests?: readonly string[];
+  /** Why it uses the node's copy of the image, which may be outdated. */
+  readonly pullWarning?: string | undefined;
 }
 
 /** The managers' desired state of a task; `shutdown` includes all states that end it. */
@@ -65,6 +69,8 @@ export function statusOfWire(status: TaskStatus__Output | undefined): AgentStatu
         exitCode: status.container.exit_code ?? 0,
       },
     }),
+    ...(status?.image_digests?.length ? { imageDigests: status.image_digests } : {}),
+    ...(status?.pull_warning && { pullWarning: status.pull_warning }),
   };
 }
 
@@ -82,6 +88,8 @@ export function statusToWire(status: AgentStatus, nodeId: string): WireStatus {
     wire.container = { container_id: id, pid, exit_code: exitCode };
     wire.runtime_status = 'container';
   }
+  if (status.imageDigests !== undefined) wire.image_digests = [...status.imageDigests];
+  if (status.pullWarning !== undefined) wire.pull_warning = status.pullWarning;
   if (status.ports !== undefined && status.ports.length > 0) {
     wire.port_status = {
       ports: status.ports.map(({ protocol, targetPort, publishedPort }) => ({

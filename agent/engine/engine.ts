@@ -41,6 +41,8 @@ export interface ContainerState {
   readonly id: string;
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
+  /** Absent until it has been inspected, and where the engine has no images. */
+  readonly imageId?: string | undefined;
   readonly phase: ContainerPhase;
   readonly pid: number;
   readonly exitCode: number;
@@ -226,6 +228,19 @@ export interface EnginePauses {
   isPaused(containerId: string): Promise<boolean>;
 }
 
+/** What an image is pulled for. */
+export interface PullOccasion {
+  /** The version of the task's spec. A tag is pulled again for each version. */
+  readonly revision?: string | undefined;
+  /** Whether the task replaces another task in a rolling update. */
+  readonly isUpdate?: boolean | undefined;
+}
+
+export interface PullResult {
+  /** For users, when the pull failed and the image that is present may be outdated. */
+  readonly warning?: string;
+}
+
 export interface Engine {
   /** Absent where containers can't be paused. */
   readonly pauses?: EnginePauses | undefined;
@@ -239,7 +254,17 @@ export interface Engine {
    * Pulls the image with `registryAuth` (Docker's X-Registry-Auth value, base64url) when necessary; when that
    * fails, an image that is present is used.
    */
-  pull(image: string, registryAuth: string | undefined, signal: AbortSignal): Promise<void>;
+  pull(
+    image: string,
+    registryAuth: string | undefined,
+    signal: AbortSignal,
+    occasion?: PullOccasion,
+  ): Promise<PullResult>;
+  /**
+   * The digests (`sha256:…`) by which registries know a container's image; for a multi-platform image, that of its
+   * index. Absent where the engine has no images.
+   */
+  imageDigests?(imageId: string): Promise<readonly string[]>;
   create(request: ContainerRequest): Promise<{ readonly id: string }>;
   start(containerId: string): Promise<void>;
   /** Sends the stop signal, waits `graceMs`, then kills. Resolves when it has exited. */

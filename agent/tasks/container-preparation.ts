@@ -36,6 +36,8 @@ export interface PreparationOptions {
 
 export interface PreparedContainer {
   readonly request: ContainerRequest;
+  /** Why the node's copy of the image is used, if it may be outdated. */
+  readonly pullWarning: string | undefined;
   /** To be called before the container starts: completes its hosts file, because the default host name is its id. */
   onCreated(containerId: string): Promise<void>;
 }
@@ -52,6 +54,7 @@ export async function prepareContainer(
   const taskId = task.id ?? '';
   const node = options.node();
   const { image = '', pull_options: pull } = containerOf(task);
+  const occasion = { revision: task.spec_version?.index, isUpdate: task.is_update };
   const planned = planFiles(task, node, payloads);
   const allFiles = (attachment: Attachment, hostname: string) => {
     const hosts = hostsFile(task, attachment, hostname);
@@ -63,12 +66,15 @@ export async function prepareContainer(
     attached.then((attachment) =>
       progress.during('writing its secrets and configs', files.write(taskId, allFiles(attachment, ''))),
     ),
-    progress.during(`pulling image ${image}`, engine.pull(image, pull?.registry_auth || undefined, signal)),
+    progress.during(
+      `pulling image ${image}`,
+      engine.pull(image, pull?.registry_auth || undefined, signal, occasion),
+    ),
     dockerSocket?.attach(task),
   ] as const;
   // All parts must have ended: a file or network created after the task was given up would stay.
   await Promise.allSettled(work);
-  const [attachment, mounts, , taskWithSocket] = await Promise.all(work);
+  const [attachment, mounts, pulled, taskWithSocket] = await Promise.all(work);
   const request = containerRequest(taskWithSocket ?? currentTask(), node, attachment, mounts);
   const onCreated = async (containerId: string): Promise<void> => {
     const hostname = String(request.config.Hostname || containerId.slice(0, shortIdLength));
@@ -76,7 +82,7 @@ export async function prepareContainer(
     const hasHostsFile = complete.at(-1)?.replacesEngineFile && mounts.length === complete.length;
     if (hasHostsFile) await files.rewrite(taskId, complete);
   };
-  return { request, onCreated };
+  return { request, pullWarning: pulled.warning, onCreated };
 }
 
 /** Resolves with whether it created a container. `onContainer` also gets one that an earlier attempt has started. */

@@ -212,6 +212,8 @@ export class TaskController {
     try {
       while (!this.#isForgotten) {
         if (this.#isStale) await this.#inspect();
+        const imageId = this.#unknownImage();
+        if (imageId !== undefined) await this.#readDigests(imageId);
         if (this.#isRotated) await this.#rotate();
         const action = nextAction(this.status, this.#desired, this.#view);
         if (action.kind === 'rest' && !this.#isStale) break;
@@ -273,6 +275,7 @@ export class TaskController {
     try {
       const prepared = await prepareContainer(() => this.#task, this.#options, this.#progress, abort.signal);
       if (abort.signal.aborted) return;
+      this.#status.setPullWarning(prepared.pullWarning);
       const made = this.#options.semaphore(() => this.#create(prepared, abort.signal));
       await this.#progress.during('waiting for the engine to create its container', made);
     } catch (error) {
@@ -418,6 +421,16 @@ export class TaskController {
       if (!isShoalError(error, 'not-found')) throw error;
       this.#view = 'absent';
     }
+  }
+
+  /** The container's image while its digests are not known. Managers need them only when the task names a tag. */
+  #unknownImage(): string | undefined {
+    if (typeof this.#view !== 'object' || this.status.imageDigests !== undefined) return undefined;
+    return containerOf(this.#task).image?.includes('@') ? undefined : this.#view.imageId;
+  }
+
+  async #readDigests(imageId: string): Promise<void> {
+    this.#status.setImageDigests((await this.#options.engine.imageDigests?.(imageId)) ?? []);
   }
 
   #setView(found: ContainerView): void {

@@ -46,6 +46,17 @@ export class TaskStatus {
     }
   }
 
+  /** Records the warning of the last pull without a report; the next change carries it. */
+  setPullWarning(pullWarning: string | undefined): void {
+    this.#current = { ...this.#current, pullWarning };
+  }
+
+  /** The status keeps its time, which users read as the age of its state. */
+  setImageDigests(imageDigests: readonly string[]): void {
+    this.#current = { ...this.#current, imageDigests };
+    this.#onChange(this.#current);
+  }
+
   /** Reports progress in the message until the task is running. */
   setProgress(message: string): void {
     const { state, message: before } = this.#current;

@@ -54,7 +54,8 @@ export function explain(view: View, task: Task, now: number): Reason {
   switch (State) {
     case 'running': {
       const problem = drainReason(view, task, now) ?? limitReason(view, task) ?? nodeProblem(view, task);
-      return problem === '' ? none : cause(problem);
+      const text = problem || task.Status.PullWarning;
+      return text ? cause(text) : none;
     }
     case 'new':
     case 'pending':

@@ -18,6 +18,13 @@ export interface TaskStatus {
   BlockedAt?: string;
   ContainerStatus?: { ContainerID: string; PID: number; ExitCode: number };
   PortStatus?: { Ports?: PortConfig[] };
+  /**
+   * The digests that its container's image has in registries. Only Shoal's agents report them, and only for an image
+   * that is named without a digest. The API does not return them.
+   */
+  ImageDigests?: string[];
+  /** Why the task uses its node's copy of the image, which may be outdated. The API returns it as Err while the task runs. */
+  PullWarning?: string;
 }
 
 export interface NetworkAttachment {

@@ -8,6 +8,7 @@ const defaultRetries = 3;
 export interface InspectAnswer {
   Id: string;
   Name: string;
+  Image?: string;
   Config: HealthConfig & { Labels?: Record<string, string> | null; Tty?: boolean; Hostname?: string };
   HostConfig?: {
     LogConfig?: { Config?: Record<string, string> | null };
@@ -54,6 +55,7 @@ export function stateOf(answer: InspectAnswer): ContainerState {
     id: answer.Id,
     name: answer.Name.replace(/^\//, ''),
     labels: answer.Config.Labels ?? {},
+    imageId: answer.Image,
     phase: phaseOfStatus[State.Status] ?? 'exited',
     pid: State.Pid,
     exitCode: State.ExitCode,

@@ -8,7 +8,6 @@ import { EngineClient } from '../../../proto/engine/engine-client.ts';
 import type { GenericResource } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, type Random, silentLog } from '../../../proto/runtime/runtime.ts';
-import { paddedRegistryAuth } from '../../../proto/syntax/image-registry.ts';
 import { splitLabel } from '../../../proto/syntax/key-value.ts';
 import { diskUseOf } from '../disk-use.ts';
 import type {
@@ -21,14 +20,17 @@ import type {
   EngineNetworkRequest,
   FileOwner,
   LogOptions,
+  PullOccasion,
+  PullResult,
 } from '../engine.ts';
-import { ImagePuller, withTag } from '../image-puller.ts';
-import { jsonLines, logLines } from '../stream-decoder.ts';
+import { ImagePuller } from '../image-puller.ts';
+import { logLines } from '../stream-decoder.ts';
 import { connectEngine, isLocalSocket } from './connection.ts';
 import { type InspectAnswer, stateOf } from './container-state.ts';
 import { addressesInUse, containersAt } from './docker-addresses.ts';
 import { followEvents } from './docker-events.ts';
 import { DockerExecs } from './docker-execs.ts';
+import { DockerImages } from './docker-images.ts';
 import { DockerPauses } from './docker-pauses.ts';
 import { DockerStats } from './docker-stats.ts';
 import { DockerStorage } from './docker-storage.ts';
@@ -70,7 +72,8 @@ export class DockerEngine implements Engine {
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #log: Log;
-  readonly #images: ImagePuller;
+  readonly #images: DockerImages;
+  readonly #puller: ImagePuller;
 
   constructor(options: DockerEngineOptions) {
     this.#address = options.address;
@@ -84,13 +87,8 @@ export class DockerEngine implements Engine {
     this.#clock = options.clock;
     this.#random = options.random;
     this.#log = options.log ?? silentLog;
-    this.#images = new ImagePuller(
-      {
-        has: (image) => this.#hasImage(image),
-        fetch: (image, auth, signal, onProgress) => this.#fetchImage(image, auth, signal, onProgress),
-      },
-      options.clock,
-    );
+    this.#images = new DockerImages(this.#api);
+    this.#puller = new ImagePuller(this.#images, options.clock, this.#log);
   }
 
   async describe(): Promise<EngineDescription> {
@@ -130,8 +128,17 @@ export class DockerEngine implements Engine {
     };
   }
 
-  pull(image: string, registryAuth: string | undefined, signal: AbortSignal): Promise<void> {
-    return this.#images.ensure(image, registryAuth, signal);
+  pull(
+    image: string,
+    registryAuth: string | undefined,
+    signal: AbortSignal,
+    occasion?: PullOccasion,
+  ): Promise<PullResult> {
+    return this.#puller.ensure(image, registryAuth, signal, occasion);
+  }
+
+  imageDigests(imageId: string): Promise<readonly string[]> {
+    return this.#images.digestsOf(imageId);
   }
 
   /**
@@ -316,38 +323,6 @@ export class DockerEngine implements Engine {
       this.#api.get<Record<string, unknown>>('/version'),
     ]);
     return { info, version };
-  }
-
-  async #hasImage(image: string): Promise<boolean> {
-    try {
-      await this.#api.get(`/images/${encodeURIComponent(image)}/json`);
-      return true;
-    } catch (error) {
-      if (isShoalError(error, 'unavailable')) throw error;
-      return false;
-    }
-  }
-
-  async #fetchImage(
-    image: string,
-    registryAuth: string | undefined,
-    signal: AbortSignal,
-    onProgress: () => void,
-  ): Promise<void> {
-    const source = await this.#api.stream({
-      method: 'POST',
-      path: `/images/create`,
-      query: { fromImage: withTag(image) },
-      headers: registryAuth ? { 'X-Registry-Auth': paddedRegistryAuth(registryAuth) } : {},
-      signal,
-    });
-    for await (const step of jsonLines(source)) {
-      onProgress();
-      // `error` is the older field, which later releases leave out.
-      const { errorDetail, error } = step as { errorDetail?: { message?: string }; error?: string };
-      const message = errorDetail?.message || error;
-      if (message) throw new ShoalError('not-found', message);
-    }
   }
 
   #inspect(containerId: string): Promise<InspectAnswer> {

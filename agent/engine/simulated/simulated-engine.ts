@@ -16,6 +16,7 @@ import type {
   EngineNetworkRequest,
   Health,
   LogOptions,
+  PullResult,
 } from '../engine.ts';
 import { SimulatedExecs } from './simulated-execs.ts';
 import { SimulatedLogs } from './simulated-logs.ts';
@@ -148,13 +149,14 @@ export class SimulatedEngine implements Engine {
     };
   }
 
-  async pull(image: string, _registryAuth: string | undefined, signal: AbortSignal): Promise<void> {
+  async pull(image: string, _registryAuth: string | undefined, signal: AbortSignal): Promise<PullResult> {
     this.#requireRunning();
     this.calls.pull += 1;
     await this.take(this.#options.pullMs);
     signal.throwIfAborted();
     this.#requireRunning();
     if (image.startsWith('missing:')) throw new ShoalError('not-found', `No such image: ${image}`);
+    return {};
   }
 
   async create(request: ContainerRequest): Promise<{ readonly id: string }> {

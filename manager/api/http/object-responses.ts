@@ -192,7 +192,7 @@ export function taskResponse(view: View, task: Task, now: number): ResponseObjec
     RevisionID,
     NetworksAttachments,
     AssignedGenericResources,
-    Status: { BlockedAt: _blocked, ...Status },
+    Status: { BlockedAt: _blocked, ImageDigests: _digests, PullWarning: _warning, ...Status },
     Slot,
     JobIteration,
     ...shown

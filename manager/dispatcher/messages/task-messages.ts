@@ -74,6 +74,7 @@ export function wireTask(parts: TaskParts): WireTask {
     log_driver: logDriver,
     job_iteration: task.JobIteration && { index: String(task.JobIteration.Index) },
     assigned_generic_resources: (task.AssignedGenericResources ?? []).map(wireGenericResource),
+    ...(task.Private.Cause === 'update' && { is_update: true }),
   };
 }
 
@@ -198,6 +199,8 @@ export function wireTaskStatus(status: TaskStatus): WireTaskStatus {
       runtime_status: 'container' as const,
     }),
     port_status: status.PortStatus && { ports: (status.PortStatus.Ports ?? []).map(wirePort) },
+    ...(status.ImageDigests && { image_digests: [...status.ImageDigests] }),
+    ...(status.PullWarning && { pull_warning: status.PullWarning }),
   };
 }
 
@@ -217,5 +220,7 @@ export function dockerTaskStatus(status: WireTaskStatus, now: number): TaskStatu
       },
     }),
     ...(ports?.ports && { PortStatus: { Ports: dockerPorts(ports.ports) } }),
+    ...(status.image_digests?.length ? { ImageDigests: status.image_digests } : {}),
+    ...(status.pull_warning && { PullWarning: status.pull_warning }),
   };
 }

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
+import type { PullOccasion } from '../../../agent/engine/engine.ts';
 import { ImagePuller, withTag } from '../../../agent/engine/image-puller.ts';
+import { isOnlyLocal, isRateLimit } from '../../../agent/engine/pull-failures.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
-import { delay } from '../../../proto/runtime/runtime.ts';
+import { delay, silentLog } from '../../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 
 const digest = `sha256:${'a'.repeat(64)}`;
@@ -10,31 +12,30 @@ class Registry {
   readonly clock = new VirtualClock();
   readonly present = new Set<string>();
   readonly fetched: string[] = [];
-  looks = 0;
+  readonly warnings: unknown[] = [];
   /** The time until the first answer, and until the end of the pull. */
   answerMs = 10;
   lastsMs = 10;
   refusal: ShoalError | undefined;
   readonly images = new ImagePuller(
     {
-      has: async (image) => {
-        this.looks += 1;
-        return this.present.has(image);
-      },
-      fetch: async (image, _auth, signal, onProgress) => {
+      find: async (image) =>
+        this.present.has(image) ? { id: 'sha256:1', digests: [`web@${digest}`], isLoaded: false } : undefined,
+      fetch: async (image, auth, signal, onProgress) => {
         this.fetched.push(image);
         await Promise.race([delay(this.clock, this.answerMs), whenAborted(signal)]);
         onProgress();
-        if (this.refusal) throw this.refusal;
+        if (this.refusal && auth !== 'good') throw this.refusal;
         await Promise.race([delay(this.clock, this.lastsMs), whenAborted(signal)]);
         this.present.add(image);
       },
     },
     this.clock,
+    { ...silentLog, warn: (fields: unknown) => void this.warnings.push(fields) },
   );
 
-  ensure(image: string, signal = new AbortController().signal): Promise<void> {
-    return this.clock.runFor(this.images.ensure(image, undefined, signal), 60_000);
+  ensure(image: string, auth?: string, occasion?: PullOccasion) {
+    return this.clock.runFor(this.images.ensure(image, auth, new AbortController().signal, occasion), 60_000);
   }
 }
 
@@ -58,7 +59,6 @@ describe('images', () => {
     await Promise.all(Array.from({ length: 30 }, () => registry.ensure('web:1')));
     await registry.ensure('web:1');
     assert.deepEqual(registry.fetched, ['web:1']);
-    assert.equal(registry.looks, 2);
     await registry.clock.run(61_000);
     await registry.ensure('web:1');
     assert.equal(registry.fetched.length, 2);
@@ -84,6 +84,96 @@ describe('images', () => {
     assert.equal(registry.clock.monotonicMs() - beganMs, 3_000);
     await registry.ensure('web:2');
     assert.deepEqual(registry.fetched, ['web:1', 'web:2']);
+  });
+
+  it('warns each task that uses the present image after a failed pull, and logs the failure once', async () => {
+    const registry = new Registry();
+    registry.present.add('web:1');
+    registry.refusal = new ShoalError('not-found', 'unauthorized');
+    const warning =
+      "using the node's copy of web:1, which may be outdated, because the pull failed: unauthorized";
+    assert.deepEqual(
+      [await registry.ensure('web:1'), await registry.ensure('web:1')],
+      [{ warning }, { warning }],
+    );
+    assert.deepEqual(registry.warnings, [{ image: 'web:1', reason: 'unauthorized' }]);
+  });
+
+  it('does not warn of an image that only this node has', async () => {
+    const registry = new Registry();
+    registry.present.add('built:1');
+    registry.refusal = new ShoalError('not-found', 'no such host');
+    assert.deepEqual([await registry.ensure('built:1'), registry.warnings], [{}, []]);
+  });
+
+  it('tells pulled images from local images in the containerd store, as far as that is possible', () => {
+    const image = { id: digest, digests: [`web@${digest}`], isLoaded: false };
+    const denied = { reference: 'web:1', hasCredentials: false, reason: 'pull access denied for web' };
+    const unreachable = { ...denied, reason: 'no such host' };
+    assert.equal(isOnlyLocal(image, denied), true);
+    assert.equal(isOnlyLocal(image, { ...denied, hasCredentials: true }), false);
+    assert.equal(isOnlyLocal(image, unreachable), false);
+    assert.equal(isOnlyLocal({ ...image, isLoaded: true }, unreachable), true);
+    assert.equal(
+      isOnlyLocal({ ...image, isLoaded: true }, { ...denied, reference: 'r.example/web:1' }),
+      false,
+    );
+  });
+
+  it('pulls a tag again for another revision', async () => {
+    const registry = new Registry();
+    for (const revision of ['7', '7', '8']) await registry.ensure('web:1', undefined, { revision });
+    assert.equal(registry.fetched.length, 2);
+  });
+
+  it('gives the registry fifteen seconds in an update', async () => {
+    const registry = new Registry();
+    registry.present.add('web:1').add('web:2');
+    registry.answerMs = 14_000;
+    assert.deepEqual(await registry.ensure('web:1', undefined, { isUpdate: true }), {});
+    registry.answerMs = 16_000;
+    const { warning = '' } = await registry.ensure('web:2', undefined, { isUpdate: true });
+    assert.match(warning, /the registry did not answer within 15 s$/);
+  });
+
+  it('shares neither a pull nor its result between different credentials', async () => {
+    const registry = new Registry();
+    registry.refusal = new ShoalError('not-found', 'no basic auth credentials');
+    const [anonymous, known] = await Promise.allSettled([
+      registry.ensure('web:1'),
+      registry.ensure('web:1', 'good'),
+    ]);
+    assert.deepEqual([anonymous.status, known.status], ['rejected', 'fulfilled']);
+    assert.match((await registry.ensure('web:1')).warning ?? '', /no basic auth credentials/);
+  });
+
+  it('leaves a registry alone after HTTP 429, twice as long each time, and says so', async () => {
+    const registry = new Registry();
+    registry.refusal = new ShoalError('not-found', 'toomanyrequests: slow down');
+    await assert.rejects(registry.ensure('web:1'), {
+      message:
+        "Docker Hub limits pulls (HTTP 429), so web:1 can't be pulled; this node waits 30 s before it tries again. Log in and use --with-registry-auth, or use a mirror (toomanyrequests: slow down)",
+    });
+    const requestsAtS: number[] = [];
+    for (let second = 5; second <= 1_100; second += 5) {
+      const before = registry.fetched.length;
+      await registry.clock.run(5_000);
+      await assert.rejects(registry.ensure(`web:${second}`), /HTTP 429/);
+      if (registry.fetched.length > before) requestsAtS.push(second);
+    }
+    assert.deepEqual(requestsAtS, [30, 90, 210, 450, 750, 1_050]);
+    registry.present.add('web:1');
+    assert.match(
+      (await registry.ensure('web:1')).warning ?? '',
+      /failed: Docker Hub limits pulls \(HTTP 429\)/,
+    );
+    await registry.ensure('web:2', 'good');
+    await assert.rejects(registry.ensure('r.example/web:1'), /^ShoalError: registry r.example limits pulls/);
+    assert.deepEqual(registry.fetched.slice(-2), ['web:2', 'r.example/web:1']);
+  });
+
+  it('does not take the number 429 in a name for a limit', () => {
+    assert.equal(isRateLimit('manifest for r.example:429/web:429 not found'), false);
   });
 
   it('has no time limit for a registry that answers', async () => {

@@ -1,15 +1,21 @@
 /** The tests of engines, with a real Docker Engine on a host of the lab. */
 
+import assert from 'node:assert/strict';
 import { DockerEngine } from '../../../agent/engine/docker/docker-engine.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import { engineCompliance } from '../../agent/engine/compliance.ts';
 import { waitFor } from '../../agent/wait.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
-import { Lab, labMissing } from '../lab.ts';
+import { pushImage, type Registry, registryAddress, startLabRegistry } from '../images/registry.ts';
+import { Lab, type LabHost, labMissing } from '../lab.ts';
 
 const patienceMs = 20_000;
 const image = 'busybox:lab';
 const HostConfig = { NetworkMode: 'none' };
+
+function engineOf(host: LabHost): DockerEngine {
+  return new DockerEngine({ address: host.dockerSocket, clock: realClock, random: seededRandom(1) });
+}
 
 describe('lab: our agent’s client of Docker Engine', function () {
   this.timeout(60_000);
@@ -24,11 +30,7 @@ describe('lab: our agent’s client of Docker Engine', function () {
   });
 
   engineCompliance(async () => ({
-    engine: new DockerEngine({
-      address: lab.host(1).dockerSocket,
-      clock: realClock,
-      random: seededRandom(1),
-    }),
+    engine: engineOf(lab.host(1)),
     image,
     missingImage: 'localhost:1/shoal/missing:1',
     lasting: { Cmd: ['/bin/sh', '-c', 'echo hello; exec sleep 1000'], HostConfig },
@@ -37,4 +39,119 @@ describe('lab: our agent’s client of Docker Engine', function () {
     until: (promise) => promise,
     waitFor: (condition) => waitFor(condition, patienceMs),
   }));
+
+  describe('images in the classic store', () => imageTests(() => lab));
 });
+
+describe('lab: images in the containerd store', function () {
+  this.timeout(60_000);
+  let lab: Lab;
+
+  before(async function () {
+    if (labMissing()) return this.skip();
+    lab = await Lab.up(1, undefined, { LAB_IMAGE_STORE: 'containerd' });
+  });
+  after(async () => {
+    await lab?.down();
+  });
+
+  imageTests(() => lab);
+});
+
+/** Responds with HTTP 429: as Docker Hub does, with plain text, or without a body. It ends with its host. */
+const limitingRegistry = `
+  const hub = JSON.stringify({ errors: [{ code: 'TOOMANYREQUESTS', message: 'You have reached your limit' }] });
+  require('node:http').createServer(({ url }, response) => {
+    if (url === '/v2/') return response.end('{}');
+    if (url.includes('/json/')) return response.writeHead(429, { 'Content-Type': 'application/json' }).end(hub);
+    response.writeHead(429).end(url.includes('/text/') ? 'slow down' : '');
+  }).listen(5001, '127.0.0.1');`;
+
+function imageTests(labOf: () => Lab): void {
+  const signal = new AbortController().signal;
+  let host: LabHost;
+  let registry: Registry;
+  let auth: string;
+
+  before(async () => {
+    host = labOf().host(1);
+    await host.exec(
+      'sh',
+      '-c',
+      '"$0" -e "$1" </dev/null >/dev/null 2>&1 &',
+      process.execPath,
+      limitingRegistry,
+    );
+    registry = await startLabRegistry(labOf());
+    const { name: username, password } = registry.users[0]!;
+    auth = Buffer.from(JSON.stringify({ username, password })).toString('base64url');
+  });
+
+  /** Makes `app:latest` a multi-platform image with the manifest of `app:TAG`. Returns the digest of its index. */
+  async function pushIndex(tag: string): Promise<string> {
+    const { name, password } = registry.users[0]!;
+    const curl = async (reference: string, ...args: string[]) => {
+      const url = `https://${registryAddress}/v2/app/manifests/${reference}`;
+      const { stdout } = await host.exec('curl', '-fsSik', '-u', `${name}:${password}`, ...args, url);
+      return (header: string) => new RegExp(`^${header}: (\\S+)`, 'im').exec(stdout)?.[1] ?? '';
+    };
+    const types =
+      'application/vnd.docker.distribution.manifest.v2+json,application/vnd.oci.image.manifest.v1+json';
+    const header = await curl(tag, '-I', '-H', `Accept: ${types}`);
+    const manifests = ['amd64', 'arm64'].map((architecture) => ({
+      mediaType: header('content-type'),
+      digest: header('docker-content-digest'),
+      size: Number(header('content-length')),
+      platform: { architecture, os: 'linux' },
+    }));
+    const mediaType = 'application/vnd.oci.image.index.v1+json';
+    const index = JSON.stringify({ schemaVersion: 2, mediaType, manifests });
+    return (await curl('latest', '-XPUT', '-H', `Content-Type: ${mediaType}`, '-d', index))(
+      'docker-content-digest',
+    );
+  }
+
+  it('names the digest of the index for a container’s image, also after the tag has moved', async () => {
+    const engine = engineOf(host);
+    const latest = `${registryAddress}/app:latest`;
+    const digestsOfNew = async (name: string) => {
+      const { id } = await engine.create({
+        name,
+        labels: {},
+        image: latest,
+        config: { Cmd: ['true'], HostConfig },
+      });
+      return async () => engine.imageDigests((await engine.inspect(id)).imageId!);
+    };
+    await pushImage(registry, host, image, 'app:1');
+    const first = await pushIndex('1');
+    assert.deepEqual(await engine.pull(latest, auth, signal, { revision: '1' }), {});
+    const ofOld = await digestsOfNew('old');
+    assert.deepEqual(await ofOld(), [first]);
+
+    await host.engine('commit', 'old', 'changed');
+    await pushImage(registry, host, 'changed', 'app:2');
+    const second = await pushIndex('2');
+    await engine.pull(latest, auth, signal, { revision: '2' });
+    assert.deepEqual([await ofOld(), await (await digestsOfNew('new'))()], [[first], [second]]);
+  });
+
+  it('warns when it uses its copy of a registry’s image, and not for an image that was loaded', async () => {
+    const engine = engineOf(host);
+    const name = await pushImage(registry, host, image, 'private:1');
+    await engine.pull(name, auth, signal);
+    assert.match(
+      (await engine.pull(name, undefined, signal)).warning ?? '',
+      /pull failed: .*no basic auth credentials/,
+    );
+    assert.deepEqual(await engine.pull(image, undefined, signal), {});
+  });
+
+  for (const body of ['json', 'text', 'empty']) {
+    it(`recognizes HTTP 429 with a body that is ${body}`, async () => {
+      await assert.rejects(engineOf(host).pull(`127.0.0.1:5001/${body}:1`, undefined, signal), {
+        message: /^registry 127.0.0.1:5001 limits pulls \(HTTP 429\)/,
+      });
+    });
+  }
+}

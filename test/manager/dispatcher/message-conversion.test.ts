@@ -106,6 +106,8 @@ describe('dispatcher/wire', () => {
       Err: 'task: non-zero exit (3)',
       ContainerStatus: { ContainerID: 'abc', PID: 12, ExitCode: 3 },
       PortStatus: { Ports: [{ Protocol: 'udp', TargetPort: 53, PublishedPort: 1053, PublishMode: 'host' }] },
+      ImageDigests: ['sha256:a'],
+      PullWarning: 'the pull failed',
     };
     assert.deepEqual(dockerTaskStatus(wireTaskStatus(status), 0), status);
   });

@@ -55,7 +55,7 @@ class WatchedEngine extends ControlledEngine {
   /** Added to the time that pulling an image, creating a container and starting it take. */
   slowdownMs = 0;
 
-  override async pull(image: string, registryAuth: string | undefined, signal: AbortSignal): Promise<void> {
+  override async pull(image: string, registryAuth: string | undefined, signal: AbortSignal) {
     await this.#slowDown();
     return super.pull(image, registryAuth, signal);
   }

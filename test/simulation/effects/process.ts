@@ -176,7 +176,7 @@ export function engineOf(process: SimulatedProcess, engine: Engine): Engine {
       preventStart: (containerId) => call(() => engine.volumes.preventStart(containerId)),
     },
     describe: () => call(() => engine.describe()),
-    pull: (image, registryAuth, signal) => call(() => engine.pull(image, registryAuth, signal)),
+    pull: (...args) => call(() => engine.pull(...args)),
     create: (request) => call(() => engine.create(request)),
     start: (containerId) => call(() => engine.start(containerId)),
     stop: (containerId, graceMs) => call(() => engine.stop(containerId, graceMs)),

@@ -1,0 +1,76 @@
+/** Inspects and pulls the images of a Docker Engine. image-puller.ts decides when an image is pulled. */
+import type { EngineClient } from '../../../proto/engine/engine-client.ts';
+import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { paddedRegistryAuth } from '../../../proto/syntax/image-registry.ts';
+import type { ImageStore } from '../image-puller.ts';
+import type { PresentImage } from '../pull-failures.ts';
+import { jsonLines } from '../stream-decoder.ts';
+
+interface ImageAnswer {
+  Id: string;
+  RepoDigests?: string[] | null;
+  /** Only with the containerd image store, from API 1.48 on. */
+  Descriptor?: { annotations?: Record<string, string> | null } | null;
+}
+
+export class DockerImages implements ImageStore {
+  readonly #api: EngineClient;
+  readonly #lookups = new Map<string, Promise<PresentImage | undefined>>();
+
+  constructor(api: EngineClient) {
+    this.#api = api;
+  }
+
+  /** Simultaneous calls share one request to the engine. */
+  find(image: string): Promise<PresentImage | undefined> {
+    let lookup = this.#lookups.get(image);
+    if (lookup === undefined) {
+      lookup = this.#inspect(image).finally(() => this.#lookups.delete(image));
+      this.#lookups.set(image, lookup);
+    }
+    return lookup;
+  }
+
+  /**
+   * The containerd store forgets an image's digests, or the whole image, when its tag moves to another image. There the
+   * id is the digest. In the classic store an id never equals a digest, so reporting it is harmless.
+   */
+  async digestsOf(imageId: string): Promise<readonly string[]> {
+    const names = (await this.find(imageId))?.digests ?? [];
+    const digests = new Set(names.map((name) => name.slice(name.indexOf('@') + 1)));
+    return digests.size > 0 ? [...digests] : [imageId];
+  }
+
+  async fetch(
+    image: string,
+    registryAuth: string | undefined,
+    signal: AbortSignal,
+    onProgress: () => void,
+  ): Promise<void> {
+    const source = await this.#api.stream({
+      method: 'POST',
+      path: '/images/create',
+      query: { fromImage: image },
+      headers: registryAuth ? { 'X-Registry-Auth': paddedRegistryAuth(registryAuth) } : {},
+      signal,
+    });
+    for await (const step of jsonLines(source)) {
+      onProgress();
+      // `error` is the older field, which later releases leave out.
+      const { errorDetail, error } = step as { errorDetail?: { message?: string }; error?: string };
+      const message = errorDetail?.message || error;
+      if (message) throw new ShoalError('not-found', message);
+    }
+  }
+
+  async #inspect(image: string): Promise<PresentImage | undefined> {
+    try {
+      const answer = await this.#api.get<ImageAnswer>(`/images/${encodeURIComponent(image)}/json`);
+      const isLoaded = answer.Descriptor?.annotations?.['io.containerd.image.name'] !== undefined;
+      return { id: answer.Id, digests: answer.RepoDigests ?? [], isLoaded };
+    } catch (error) {
+      if (isShoalError(error, 'unavailable')) throw error;
+      return undefined;
+    }
+  }
+}
