@@ -20,7 +20,15 @@ import { mayHaveStarted } from '../model/volumes/last-use.ts';
 import { tasksUsing } from '../model/volumes/users.ts';
 import { isFenced } from './slot/partition-policy.ts';
 import { orphaned, removeTask } from './slot/service-context.ts';
-import { isActive, isAssigned, isOfIteration, isRollingOut, lastActiveTask } from './slot/slot.ts';
+import {
+  isActive,
+  isAssigned,
+  isOfIteration,
+  isPaused,
+  isRollingOut,
+  lastActiveTask,
+  lastStartedTask,
+} from './slot/slot.ts';
 
 const defaultTaskHistory = 5;
 const keptRevisions = 10;
@@ -219,10 +227,16 @@ function neededForDecisions(tasks: readonly Task[], service: Service): (task: Ta
   );
   const counted = new Set(attempts === 0 ? [] : restarts.slice(-attempts));
   const isOutdated = (task: Task | undefined) => task?.RevisionID !== service.Private.RevisionID;
-  const isUpdating = isRollingOut(service) || isOutdated(last) || tasks.filter(isActive).some(isOutdated);
+  const isUnfinished = isRollingOut(service) || isPaused(service);
+  const isUpdating = isUnfinished || isOutdated(last) || tasks.filter(isActive).some(isOutdated);
+  // It tells which version the slot keeps while the update is paused.
+  const lastStarted = isUnfinished ? lastStartedTask(tasks) : undefined;
   return (task) =>
     isOfIteration(service, task) &&
-    (task === lastOfIteration || counted.has(task) || (isUpdating && isAttempt(service, task)));
+    (task === lastOfIteration ||
+      task === lastStarted ||
+      counted.has(task) ||
+      (isUpdating && isAttempt(service, task)));
 }
 
 // ---------------------------------------------------------------- services

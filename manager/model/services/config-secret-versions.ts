@@ -16,6 +16,7 @@ import { serviceOption } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Change, newMeta } from '../change.ts';
 import type { View } from '../view.ts';
+import { dirtyTest } from './dirty-task.ts';
 import { type Author, updateServiceChanges } from './service-changes.ts';
 
 export type DataKind = 'config' | 'secret';
@@ -244,9 +245,10 @@ function moveRunningTasks(
       ...(isUnsettled && PreviousRevisionID !== undefined && { PreviousRevisionID }),
     },
   };
+  const isDirty = dirtyTest(view, service);
   const moved = view
     .find('task', 'service', service.ID)
-    .filter((task) => task.RevisionID === service.Private.RevisionID && canReplaceFiles(view, task))
+    .filter((task) => !isDirty(task) && canReplaceFiles(view, task))
     .map((task): Change => ({ op: 'merge', kind: 'task', id: task.ID, fields: { RevisionID } }));
   return [...replaceService(update.changes, kept), ...moved];
 }

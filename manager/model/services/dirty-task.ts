@@ -4,7 +4,8 @@
  *
  * As in SwarmKit these differences don't count: labels, the number of replicas, update settings, registry
  * credentials, which only the next pull needs (moby#31063), placement as long as the task's node satisfies the
- * constraints, and another notation with the same meaning.
+ * constraints, and another notation with the same meaning. Unlike in SwarmKit, neither does a digest that is added to
+ * the image's name, if the task's agent has reported that the container has that image.
  */
 import { portAddressesLabel } from '../../../proto/networks/port-addresses.ts';
 import type { RevisionId } from '../../../proto/objects/ids.ts';
@@ -12,29 +13,58 @@ import type { ContainerSpec, Service, ServiceSpec, Task } from '../../../proto/o
 import { canonicalServiceSpec, sameValue } from '../../../proto/objects/spec-normalization.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { privilegesOf } from '../../../proto/options/privilege-grants.ts';
+import { fullImageName } from '../../../proto/syntax/image-registry.ts';
 import type { View } from '../view.ts';
 
 type Difference = 'none' | 'placement' | 'container';
 
 /** Returns a test for tasks of `service` that compares each revision only once. */
 export function dirtyTest(view: View, service: Service): (task: Task) => boolean {
-  const known = new Map<RevisionId, Difference>();
+  const differenceOf = differenceTest(view, service.Spec);
   const constraints = parseConstraints(service.Spec.TaskTemplate.Placement?.Constraints);
-  const differenceOf = (id: RevisionId): Difference => {
-    const seen = known.get(id);
-    if (seen) return seen;
-    const revision = view.get('revision', id);
-    const difference = revision ? compareSpecs(revision.Spec, service.Spec) : 'container';
-    known.set(id, difference);
-    return difference;
-  };
   return (task) => {
     if (task.RevisionID === service.Private.RevisionID) return false;
-    const difference = differenceOf(task.RevisionID);
+    const difference = differenceOf(task);
     if (difference !== 'placement') return difference === 'container';
     const node = view.get('node', task.NodeID);
     return !node || !matchesConstraints(constraints, node);
   };
+}
+
+interface Comparison {
+  readonly difference: Difference;
+  /** The digest that a task's image must have for that result. */
+  readonly digest?: string;
+}
+
+/** Returns what `spec` changes for a task of its service. It compares each revision only once. */
+export function differenceTest(view: View, spec: ServiceSpec): (task: Task) => Difference {
+  const known = new Map<RevisionId, Comparison>();
+  const compare = (own: ServiceSpec | undefined): Comparison => {
+    if (!own) return { difference: 'container' };
+    const digest = addedDigest(own, spec);
+    if (digest === undefined) return { difference: compareSpecs(own, spec) };
+    return { difference: compareSpecs(withImageOf(own, spec), spec), digest };
+  };
+  return ({ RevisionID, Status }) => {
+    if (!known.has(RevisionID)) known.set(RevisionID, compare(view.get('revision', RevisionID)?.Spec));
+    const { difference, digest } = known.get(RevisionID)!;
+    return digest === undefined || Status.ImageDigests?.includes(digest) ? difference : 'container';
+  };
+}
+
+/** The digest in the image of `after`, if that image is the one of `before` with a digest added to its name. */
+export function addedDigest(before: ServiceSpec, after: ServiceSpec): string | undefined {
+  const [name = '', digest] = after.TaskTemplate.ContainerSpec.Image.split('@');
+  return digest && fullImageName(name) === fullImageName(before.TaskTemplate.ContainerSpec.Image)
+    ? digest
+    : undefined;
+}
+
+function withImageOf(spec: ServiceSpec, other: ServiceSpec): ServiceSpec {
+  const { TaskTemplate } = spec;
+  const ContainerSpec = { ...TaskTemplate.ContainerSpec, Image: other.TaskTemplate.ContainerSpec.Image };
+  return { ...spec, TaskTemplate: { ...TaskTemplate, ContainerSpec } };
 }
 
 /** What changes for a task between two specs of its service. */

@@ -15,6 +15,7 @@ import type {
   ServiceMode,
   ServiceRevision,
   ServiceSpec,
+  UpdateStatus,
 } from '../../../proto/objects/objects.ts';
 import { sameServiceSpec, sameValue, storedSpec } from '../../../proto/objects/spec-normalization.ts';
 import { cronOptions } from '../../../proto/options/service-options.ts';
@@ -22,9 +23,11 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Change, newMeta } from '../change.ts';
 import { modeName } from '../tables.ts';
 import type { View } from '../view.ts';
+import { addedDigest, differenceTest } from './dirty-task.ts';
 import { withCurrentCredentials } from './pull-credentials.ts';
 import { keptAutoscale, withAutoscaledReplicas, withCurrentReplicas } from './replica-count.ts';
 import { differencesOf } from './spec-diff.ts';
+import { isAttempt } from './update-progress.ts';
 
 /** The author of a change, and a description if the specs don't show the reason. */
 export interface Author {
@@ -103,11 +106,11 @@ export function updateServiceChanges(
     ? withCurrentCredentials(service, withCurrentReplicas(service, asked))
     : withAutoscaledReplicas(service, asked);
   const Autoscale = keptAutoscale(service, Spec);
-  const job = nextRun(service, target.revision.Spec, now);
+  const job = pinsLastRun(view, service, asked) ? undefined : nextRun(service, asked, now);
   checkSameService(service, target.revision.Spec);
   if (!isRollback && isCredentialsOnly(service.Spec, target.revision.Spec)) {
     return withCredentialsOf(
-      service,
+      isPausedByRejection(view, service) ? resumed(service, now) : service,
       target,
       recordOf(target.revision, now, author, 'new registry credentials'),
     );
@@ -164,6 +167,28 @@ function withCredentialsOf(
     service: refreshed,
     changes: [...changes, { op: 'update', kind: 'service', object: refreshed }],
   };
+}
+
+/**
+ * Whether the update is paused because a node has rejected a task, as it does when it can't pull the image. After other
+ * failures, credentials that are renewed regularly must not make the update stop one more task each time.
+ */
+function isPausedByRejection(view: View, service: Service): boolean {
+  const state = service.UpdateStatus?.State;
+  if (state !== 'paused' && state !== 'rollback_paused') return false;
+  const tasks = view.find('task', 'service', service.ID);
+  return tasks.some((task) => isAttempt(service, task) && task.Status.State === 'rejected');
+}
+
+/** A service whose paused update or rollback starts again. */
+function resumed(service: Service, now: number): Service {
+  const isRollback = service.UpdateStatus?.State === 'rollback_paused';
+  const UpdateStatus: UpdateStatus = {
+    State: isRollback ? 'rollback_started' : 'updating',
+    StartedAt: timestamp(now),
+    Message: `${isRollback ? 'rollback' : 'update'} resumed with new registry credentials`,
+  };
+  return { ...service, UpdateStatus };
 }
 
 function isCredentialsOnly(before: ServiceSpec, after: ServiceSpec): boolean {
@@ -254,6 +279,19 @@ function checkSameService(service: Service, spec: ServiceSpec): void {
 
 function isJob(mode: ServiceMode): boolean {
   return modeName(mode) === 'ReplicatedJob' || modeName(mode) === 'GlobalJob';
+}
+
+/** Whether an update of a job only adds the digest of the image that its last run has used. */
+function pinsLastRun(view: View, service: Service, spec: ServiceSpec): boolean {
+  const { JobStatus, Spec } = service;
+  if (!JobStatus || addedDigest(Spec, spec) === undefined || !sameValue(Spec.Mode, spec.Mode)) return false;
+  const differenceOf = differenceTest(view, spec);
+  const tasks = view
+    .find('task', 'service', service.ID)
+    .filter(
+      (task) => task.JobIteration?.Index === JobStatus.JobIteration.Index && task.Status.State !== 'rejected',
+    );
+  return tasks.length > 0 && tasks.every((task) => differenceOf(task) !== 'container');
 }
 
 /**

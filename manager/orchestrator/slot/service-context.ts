@@ -14,6 +14,7 @@ import type { View } from '../../model/view.ts';
 import { claimsOfSlot, prefersLastNode, volumeNamed } from '../../model/volumes/claims.ts';
 import { hasStarted, lastUseInSlot } from '../../model/volumes/last-use.ts';
 import { goalState, isAssigned, type Slot } from './slot.ts';
+import { revisionChoice, type TaskRevision } from './task-revision.ts';
 
 export interface ServiceContext {
   readonly view: View;
@@ -29,6 +30,8 @@ export interface ServiceContext {
   /** Tasks that were lost with their nodes are ignored: lost-tasks.ts replaces them. */
   readonly leavesLost?: boolean;
   isDirty(task: Task): boolean;
+  /** The revision of a slot's next task. */
+  revisionFor(place: Slot['place']): TaskRevision;
   /**
    * Whether a task must not start yet because its service's dependencies are not ready. That includes tasks without a
    * node (undefined: one that is about to be created): a dependency could be lost before the task has a node, and the
@@ -69,6 +72,7 @@ export function makeContext(
     steadySince,
     newId,
     isDirty,
+    revisionFor: revisionChoice(view, service),
     awaitsDependencies,
     mustHoldMove,
   };
@@ -108,9 +112,10 @@ interface TaskOrigin {
   readonly reason?: string | undefined;
 }
 
-/** Creates a task of the service's current revision in a slot. */
+/** Creates a task in a slot. */
 export function createTask(context: ServiceContext, place: Slot['place'], origin: TaskOrigin): Change {
-  const { service, now } = context;
+  const { view, service, now } = context;
+  const { ID: RevisionID, Spec } = context.revisionFor(place);
   const { replaces, takesOver, cause, startAt, waits, reason } = origin;
   const isDelayed = startAt !== undefined && startAt > now;
   const isHeld = isDelayed || waits || takesOver !== undefined || context.awaitsDependencies(undefined);
@@ -118,7 +123,7 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
   const task: Task = {
     ...newMeta(context.newId<TaskId>()),
     ServiceID: service.ID,
-    RevisionID: service.Private.RevisionID,
+    RevisionID,
     ...place,
     Labels: {},
     Status: {
@@ -129,7 +134,7 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
     DesiredState: isHeld ? 'ready' : goalState(service),
     ...(service.JobStatus ? { JobIteration: service.JobStatus.JobIteration } : {}),
     Private: {
-      ...dataNodesOf(context, place),
+      ...dataNodesOf({ view, service: { ID: service.ID, Spec } }, place),
       ...(isDelayed ? { StartAt: startAt } : {}),
       ...(replaces === undefined ? {} : { Replaces: replaces }),
       ...(takesOver === undefined ? {} : { TakesOver: takesOver }),
@@ -141,7 +146,7 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
 
 /** The nodes with data of a slot that no record names. Each task keeps them, because the history is removed earlier. */
 export function dataNodesOf(
-  { view, service }: Pick<ServiceContext, 'view' | 'service'>,
+  { view, service }: { readonly view: View; readonly service: Pick<Service, 'ID' | 'Spec'> },
   { Slot }: Slot['place'],
 ): Pick<Task['Private'], 'Home' | 'PreferredNode'> {
   const { ID: ServiceID, Spec } = service;

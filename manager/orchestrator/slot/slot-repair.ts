@@ -124,9 +124,11 @@ function explainTolerations(
 
 /** The healthy tasks that stay: a current one, else another, or both while one replaces the other. */
 function chooseKept(context: ServiceContext, healthy: readonly Task[]): Task[] {
-  const replaceable = new Set(healthy.filter((task) => mustBeReplaced(context, task)));
-  const lasting = preferred(healthy.filter((task) => !replaceable.has(task)));
-  const other = preferred([...replaceable]);
+  const replaceable = healthy.filter((task) => mustBeReplaced(context, task));
+  // While an update is paused, a task that leaves its node is replaced by a task that is dirty, too.
+  const staying = isPaused(context.service) ? replaceable.filter((task) => !isLeaving(context, task)) : [];
+  const lasting = preferred(healthy.filter((task) => !replaceable.includes(task))) ?? preferred(staying);
+  const other = preferred(replaceable.filter((task) => task !== lasting));
   if (lasting && other && isServing(other) && !isServing(lasting)) {
     return isCancelled(context, lasting, other) ? [other] : [lasting, other];
   }
@@ -136,8 +138,7 @@ function chooseKept(context: ServiceContext, healthy: readonly Task[]): Task[] {
 
 /** Whether a task that has not started is no longer to replace the serving one: a paused update stops nothing. */
 function isCancelled(context: ServiceContext, next: Task, serving: Task): boolean {
-  const belongsToUpdate =
-    next.Private.TakesOver === serving.ID && drainReason(context, serving) === undefined;
+  const belongsToUpdate = next.Private.TakesOver === serving.ID && !isLeaving(context, serving);
   return belongsToUpdate && next.DesiredState === 'ready' && isPaused(context.service);
 }
 
@@ -161,7 +162,7 @@ function isHeld(context: ServiceContext, tasks: readonly Task[], task: Task): bo
   if (!isAssigned(task)) return true;
   const before = context.view.get('task', task.Private.TakesOver);
   if (before && wasStoppedWhileRunning(context, before)) return false;
-  const isMove = tasks.some((other) => other !== task && drainReason(context, other) !== undefined);
+  const isMove = tasks.some((other) => other !== task && isLeaving(context, other));
   return isMove ? context.mustHoldMove() : context.awaitsDependencies(task);
 }
 
@@ -181,7 +182,11 @@ function stopReason(task: Task, kept: readonly Task[]): string {
 
 /** Whether a task has to be replaced: it is dirty, or has to leave its node. */
 function mustBeReplaced(context: ServiceContext, task: Task): boolean {
-  return context.isDirty(task) || drainReason(context, task) !== undefined;
+  return context.isDirty(task) || isLeaving(context, task);
+}
+
+function isLeaving(context: ServiceContext, task: Task): boolean {
+  return drainReason(context, task) !== undefined;
 }
 
 function preferred(tasks: readonly Task[]): Task | undefined {
@@ -197,9 +202,9 @@ function taskToReplace(
   if (kept.some((task) => !mustBeReplaced(context, task))) return undefined;
   const source = failed.findLast(({ task }) => !context.isDirty(task)) ?? failed.at(-1);
   if (!source || kept.length === 0) return source;
-  if (context.isDirty(source.task)) return undefined;
-  // A task of an older revision still serves: the newer one is tried again, unless the update is paused.
-  return isPaused(context.service) && kept.some((task) => context.isDirty(task)) ? undefined : source;
+  // Another task still serves. A paused update is not tried again, but a move is.
+  if (isPaused(context.service)) return kept.every((task) => isLeaving(context, task)) ? source : undefined;
+  return context.isDirty(source.task) ? undefined : source;
 }
 
 /** Whether a task failed before its restart delay was over. Replacing it now would create tasks in a tight loop. */

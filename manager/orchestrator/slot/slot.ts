@@ -5,6 +5,7 @@
 import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal } from '../../../proto/objects/task-state.ts';
 import { slotKey } from '../../model/tables.ts';
+import { mayHaveStarted } from '../../model/volumes/last-use.ts';
 
 export interface Slot {
   /** As slotKey of model/tables.ts. */
@@ -56,6 +57,13 @@ export function lastActiveTask(tasks: readonly Task[]): Task | undefined {
     if (last === undefined || retiredAtMs(task) >= retiredAtMs(last)) last = task;
   }
   return last;
+}
+
+/** Of the tasks whose program has been started, the task that was active last. */
+export function lastStartedTask(tasks: readonly Task[]): Task | undefined {
+  return lastActiveTask(
+    tasks.filter((task) => compareTaskStates(task.Status.State, 'starting') >= 0 && mayHaveStarted(task)),
+  );
 }
 
 function retiredAtMs(task: Task): number {

@@ -103,6 +103,15 @@ describe('versions of configs and secrets', () => {
     assert.ok(dirtyTest(store, service('web'))(store.get('task', 't1' as TaskId)!));
   });
 
+  it('with a signal, a task also continues after an update that has left it running', () => {
+    const { store, ids, apply, service, add, run, update } = setUp();
+    run('t1', add('web', 'signal:SIGHUP'), 'ours');
+    const spec = { ...service('web').Spec, Mode: { Replicated: { Replicas: 2 } } };
+    apply(updateServiceChanges(store, service('web'), { spec }, now, ids).changes);
+    update('dHdv');
+    assert.equal(dirtyTest(store, service('web'))(store.get('task', 't1' as TaskId)!), false);
+  });
+
   it('with a signal, tasks of Shoal agents continue with the new version; those of Docker Engines are replaced', () => {
     const { store, service, add, run, update, given, config } = setUp();
     const id = add('web', 'signal:SIGHUP');

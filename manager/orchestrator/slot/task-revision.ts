@@ -1,0 +1,51 @@
+/**
+ * Chooses the revision of a slot's next task. That is the service's current revision, unless its update is paused: a
+ * slot that the update has not reached then keeps its version, because the new version is known to fail.
+ */
+import type { Service, ServiceRevision, Task } from '../../../proto/objects/objects.ts';
+import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
+import { differenceTest } from '../../model/services/dirty-task.ts';
+import { firstMissing, referencesOf } from '../../model/services/object-references.ts';
+import { slotKey } from '../../model/tables.ts';
+import type { View } from '../../model/view.ts';
+import { isPaused, lastActiveTask, lastStartedTask, type Slot } from './slot.ts';
+
+export type TaskRevision = Pick<ServiceRevision, 'ID' | 'Spec'>;
+
+interface Candidate extends TaskRevision {
+  hasContainerOf(task: Task): boolean;
+}
+
+/** Returns the choice for slots of `service`. It compares each pair of revisions only once. */
+export function revisionChoice(view: View, service: Service): (place: Slot['place']) => TaskRevision {
+  const current = { ID: service.Private.RevisionID, Spec: service.Spec };
+  if (!isPaused(service)) return () => current;
+  let candidates: Candidate[] | undefined;
+  return (place) => {
+    const tasks = view.find('task', 'slot', slotKey({ ServiceID: service.ID, ...place }));
+    const last = lastStartedTask(tasks) ?? lastActiveTask(tasks);
+    if (!last) return current;
+    candidates ??= [current, ...usableRevisions(view, service)].map((one) => candidateOf(view, one));
+    // The slot of a global service can't go to another node.
+    const node = view.get('node', place.NodeID);
+    const fitsNode = ({ Spec }: TaskRevision) =>
+      !node || matchesConstraints(parseConstraints(Spec.TaskTemplate.Placement?.Constraints), node);
+    return candidates.find((one) => one.hasContainerOf(last) && fitsNode(one)) ?? current;
+  };
+}
+
+/**
+ * The revisions whose networks, secrets and configs still exist. The newest is first, because it may have a digest or
+ * constraints that the task's own revision lacks.
+ */
+function usableRevisions(view: View, service: Service): ServiceRevision[] {
+  return view
+    .find('revision', 'service', service.ID)
+    .filter(({ Spec }) => firstMissing(view, referencesOf(Spec)) === undefined)
+    .sort((left, right) => right.Number - left.Number);
+}
+
+function candidateOf(view: View, { ID, Spec }: TaskRevision): Candidate {
+  const differenceOf = differenceTest(view, Spec);
+  return { ID, Spec, hasContainerOf: (task) => differenceOf(task) !== 'container' };
+}
