@@ -54,7 +54,7 @@ export function explain(view: View, task: Task, now: number): Reason {
   switch (State) {
     case 'running': {
       const problem = drainReason(view, task, now) ?? limitReason(view, task) ?? nodeProblem(view, task);
-      const text = problem || task.Status.PullWarning;
+      const text = problem || pullWarning(view, task);
       return text ? cause(text) : none;
     }
     case 'new':
@@ -75,6 +75,14 @@ export function explain(view: View, task: Task, now: number): Reason {
     default:
       return stepWords.has(Message) ? waitingForNode(view, task, 'start its container') : cause(Message);
   }
+}
+
+/** The warning no longer applies once the service names the digest of the image that the task runs. */
+function pullWarning(view: View, { ServiceID, Status }: Task): string | undefined {
+  if (Status.PullWarning === undefined) return undefined;
+  const [, digest = ''] =
+    view.get('service', ServiceID)?.Spec.TaskTemplate.ContainerSpec.Image.split('@') ?? [];
+  return Status.ImageDigests?.includes(digest) ? undefined : Status.PullWarning;
 }
 
 function preparingReason(view: View, task: Task): Reason {

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { taskResponse } from '../../../../manager/api/http/object-responses.ts';
 import { updateServiceChanges } from '../../../../manager/model/services/service-changes.ts';
+import { reasonOf } from '../../../../manager/model/task-reason.ts';
 import { preview } from '../../../../manager/preview.ts';
 import type { ServiceSpec, TaskStatus } from '../../../../proto/objects/objects.ts';
 import { makeSpec } from '../world/objects.ts';
@@ -74,6 +75,12 @@ describe('update: a digest is added to the image', () => {
     const job = { ReplicatedJob: { MaxConcurrent: 1, TotalCompletions: 1 } };
     const runs = (digest: string) => update(running([digest], job), pinned).tasks('s').length;
     assert.deepEqual([runs('sha256:a'), runs('sha256:b')], [1, 2]);
+  });
+
+  it('ends the warning that the image of a task may be outdated', () => {
+    const world = running(['sha256:a']);
+    report(world, 0, { PullWarning: 'the pull failed' });
+    assert.equal(reasonOf(update(world, pinned).store, world.tasks('s')[0]!, world.now), '');
   });
 
   it('the API shows no digests, and the warning of a pull only while the task runs', () => {
