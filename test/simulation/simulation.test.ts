@@ -78,8 +78,10 @@ describe('simulation', () => {
         unknown += report.unknown;
       }
       assert.ok(done > 10 * fixed, `only ${done} requests were acknowledged: the runs test too little`);
+      // Only about one run with volumes in three has such a request.
+      const leastShare = 'volumes' in options ? 0.1 : 0.25;
       assert.ok(
-        unknown > fixed / 4,
+        unknown > fixed * leastShare,
         `only ${unknown} requests have an unknown outcome: the faults have no effect`,
       );
     });
