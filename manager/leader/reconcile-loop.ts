@@ -206,6 +206,8 @@ export class ReconcileLoop {
     try {
       for (;;) {
         while (this.#isUnsettled && this.#isStarted) await this.#settle();
+        // The timer is set when a round ends, which takes long while changes keep coming.
+        this.#markDue();
         const batch = this.#nextChanges();
         if (!batch || !this.#isStarted) break;
         const restartsBefore = this.#restarts;
@@ -378,11 +380,15 @@ export class ReconcileLoop {
 
   #onWakeTimer(): void {
     this.#checkClock();
+    this.#markDue();
+    this.#setWakeTimer();
+    this.#wake();
+  }
+
+  #markDue(): void {
     for (const { reconciler, key } of this.#wakeTimes.takeDue(this.#options.clock.now())) {
       this.#dirty[reconciler]!.add(key);
     }
-    this.#setWakeTimer();
-    this.#wake();
   }
 }
 

@@ -7,7 +7,7 @@ import { reconcilers } from '../../../manager/orchestrator/orchestrator.ts';
 import { Store } from '../../../manager/store/store.ts';
 import type { SecretId, ServiceId } from '../../../proto/objects/ids.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import { type Clock, silentLog } from '../../../proto/runtime/runtime.ts';
+import { type Clock, delay, silentLog } from '../../../proto/runtime/runtime.ts';
 import { settle } from '../../simulation/effects/clock.ts';
 import { Bench, random } from '../orchestrator/world/bench.ts';
 import { makeCluster, makeNode, makeRevision, makeService, makeSpec } from '../orchestrator/world/objects.ts';
@@ -368,6 +368,35 @@ describe('manager/leader/reconcile-loop', () => {
     bench.apply([secret('a')]);
     await bench.clock.run(400_000);
     assert.deepEqual(times, [0, 150_000, 200_000]);
+    await loop.stop();
+  });
+
+  it('wakes a reconciler on time while another one keeps the loop busy', async () => {
+    const bench = new Bench();
+    const startMs = bench.clock.now();
+    const calledAfterMs: number[] = [];
+    const waiting = listener({
+      keysFor: () => [],
+      reconcile: (_view, _key, now) => {
+        calledAfterMs.push(now - startMs);
+        return calledAfterMs.length === 1 ? { changes: [], wakeAt: now + 500 } : { changes: [] };
+      },
+    });
+    const busy = listener({
+      reconcile: (view) => ({
+        changes: view.count('secret') < 30 ? [secret(`s${view.count('secret')}`)] : [],
+      }),
+    });
+    const loop = new ReconcileLoop({
+      ...{ store: bench.store, settle: bench.settle, clock: bench.clock, random, log: silentLog },
+      propose: (changes) => delay(bench.clock, 100).then(() => bench.propose(changes)),
+      reconcilers: [waiting, busy],
+    });
+    loop.start();
+    await bench.clock.run(5_000);
+    assert.equal(bench.store.count('secret'), 30);
+    assert.equal(calledAfterMs.length, 2);
+    assert.ok(calledAfterMs[1]! <= 700, `called after ${calledAfterMs[1]} ms`);
     await loop.stop();
   });
 
