@@ -33,6 +33,7 @@ import {
   hasTwoEngines,
   isLab,
   isShort,
+  mostlyWaits,
   nameOf,
   needsQuiet,
   type Selection,
@@ -163,7 +164,8 @@ async function runFiles(stage: MochaStage, folder: string, wishes: Wishes): Prom
     say: (text) => console.log(text),
     environment: stage.environment,
   });
-  let reports = await pool.run(new FileQueue(chosen, expectedSeconds, needsQuiet));
+  const isLight = wishes.workers === undefined ? mostlyWaits : undefined;
+  let reports = await pool.run(new FileQueue(chosen, expectedSeconds, needsQuiet, isLight));
   const failed = stage.repeats ? failedFiles(reports) : [];
   if (failed.length > 0) {
     console.log(`\n== ${stage.name}, once more: ${failed.map(sourcePath).join(', ')}`);

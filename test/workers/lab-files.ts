@@ -10,6 +10,8 @@ export interface LabFile {
   readonly feature?: string;
   /** It loads the cluster as much as two cores bear and judges what became of each request, so nothing else may run beside it. */
   readonly needsQuiet?: true;
+  /** It waits most of the time, so it runs in addition to the two other files. */
+  readonly mostlyWaits?: true;
   /** It is run with the installed engine, too. All files are run with the newest engine that is unpacked. */
   readonly hasTwoEngines?: true;
 }
@@ -37,7 +39,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/hosts/resolvers': { seconds: 32 },
   'lab/maintenance/cleanup': { seconds: 23, hasTwoEngines: true },
   'lab/maintenance/doctor': { seconds: 52 },
-  'lab/monitoring/alerts': { seconds: 133 },
+  'lab/monitoring/alerts': { seconds: 133, mostlyWaits: true },
   'lab/networks/data-plane': {
     seconds: 79,
     feature: 'overlay networks and published ports',
@@ -71,7 +73,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/services/rollout-load': { seconds: 134, needsQuiet: true },
   'lab/services/service-extras': { seconds: 60 },
   'lab/services/service-rotation': { seconds: 66 },
-  'lab/services/service-upkeep': { seconds: 179 },
+  'lab/services/service-upkeep': { seconds: 179, mostlyWaits: true },
   'lab/services/services': { seconds: 37, feature: 'services' },
   'lab/services/task-exec': { seconds: 28, feature: 'commands in tasks' },
 };

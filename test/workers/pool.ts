@@ -156,7 +156,8 @@ export class Pool {
 
   constructor(options: PoolOptions) {
     this.#options = options;
-    this.#workers = Array.from({ length: options.workers }, (_, at) => new Worker(`w${at + 1}`, options));
+    // The additional one is for files that mostly wait.
+    this.#workers = Array.from({ length: options.workers + 1 }, (_, at) => new Worker(`w${at + 1}`, options));
   }
 
   /** Runs what the queue has. May be called again when that is done. */
@@ -165,7 +166,7 @@ export class Pool {
     const idle = [...this.#workers];
     const underWay = new Set<Promise<void>>();
     while (!queue.isDone && !this.#isAbandoned) {
-      const path = idle.length > 0 ? queue.take() : undefined;
+      const path = idle.length > 0 ? queue.take(this.#options.workers) : undefined;
       if (path === undefined) {
         await Promise.race(underWay);
         continue;

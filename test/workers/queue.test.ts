@@ -18,6 +18,25 @@ describe('the queue of files', () => {
     assert.equal(queue.isDone, true);
   });
 
+  it('gives one file that mostly waits in addition to the others', () => {
+    const queue = new FileQueue(
+      ['a9', 'b8', 'c7', 'w2', 'w1', 'q5'],
+      secondsOf,
+      (path) => path === 'q5',
+      (path) => path.startsWith('w'),
+    );
+    const taken = () => [1, 2, 3, 4].flatMap(() => queue.take(2) ?? []);
+    const takenAfter = (...ended: string[]) => {
+      for (const path of ended) queue.end(path);
+      return taken();
+    };
+    assert.deepEqual(taken(), ['w2', 'a9', 'b8']);
+    assert.deepEqual(takenAfter('w2'), ['w1']);
+    assert.deepEqual(takenAfter('a9'), ['c7']);
+    assert.deepEqual(takenAfter('b8', 'c7'), []);
+    assert.deepEqual(takenAfter('w1'), ['q5']);
+  });
+
   it('gives each file once, and those that need quiet when nothing else is under way', () => {
     fc.assert(
       fc.property(

@@ -4,28 +4,39 @@
 export class FileQueue {
   readonly #shared: string[];
   readonly #alone: string[];
+  readonly #light: string[];
+  readonly #isLight: (path: string) => boolean;
   readonly #running = new Set<string>();
 
   /**
    * `secondsOf`: about how long a file takes; the order of `paths` decides among equals. `isAlone`: whether nothing else
-   * may run beside it.
+   * may run beside it. `isLight`: whether it mostly waits. Of those, one at a time is given before all others.
    */
   constructor(
     paths: readonly string[],
     secondsOf: (path: string) => number,
     isAlone: (path: string) => boolean = () => false,
+    isLight: (path: string) => boolean = () => false,
   ) {
     const sorted = [...paths].sort((a, b) => secondsOf(b) - secondsOf(a));
-    this.#shared = sorted.filter((path) => !isAlone(path));
+    this.#shared = sorted.filter((path) => !isAlone(path) && !isLight(path));
+    this.#light = sorted.filter((path) => !isAlone(path) && isLight(path));
+    this.#isLight = isLight;
     this.#alone = sorted.filter(isAlone);
   }
 
-  /** The next file, which is then under way; undefined when there is none that may begin now. */
-  take(): string | undefined {
-    const isQuiet = this.#shared.length === 0 && this.#running.size === 0;
-    const path = isQuiet ? this.#alone.shift() : this.#shared.shift();
+  /** The next file, which is then under way; undefined when there is none that may begin now. `most` doesn't count light files. */
+  take(most = Number.POSITIVE_INFINITY): string | undefined {
+    const path = this.#listFor(most).shift();
     if (path !== undefined) this.#running.add(path);
     return path;
+  }
+
+  #listFor(most: number): string[] {
+    const light = [...this.#running].filter(this.#isLight).length;
+    if (this.#light.length > 0 && light === 0) return this.#light;
+    if (this.#shared.length === 0 && this.#running.size === 0) return this.#alone;
+    return this.#running.size - light < most ? this.#shared : [];
   }
 
   /** The file has come to its end, whatever that was. */
@@ -35,6 +46,6 @@ export class FileQueue {
 
   /** Whether nothing waits and nothing is under way. */
   get isDone(): boolean {
-    return this.#shared.length + this.#alone.length + this.#running.size === 0;
+    return this.#shared.length + this.#light.length + this.#alone.length + this.#running.size === 0;
   }
 }

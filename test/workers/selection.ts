@@ -42,6 +42,11 @@ export function needsQuiet(path: string): boolean {
   return labFiles[nameOf(path)]?.needsQuiet ?? false;
 }
 
+/** Whether it may run in addition to the files that keep the processors busy. */
+export function mostlyWaits(path: string): boolean {
+  return labFiles[nameOf(path)]?.mostlyWaits ?? false;
+}
+
 /** Whether it is run with the installed engine, too. */
 export function hasTwoEngines(path: string): boolean {
   return labFiles[nameOf(path)]?.hasTwoEngines ?? false;
