@@ -48,19 +48,21 @@ export function serviceSpecOf(scope: Scope, key: string, service: ComposeService
     LogDriver:
       service.logging && present({ Name: service.logging.driver ?? '', Options: service.logging.options }),
   });
+  const endpoint = endpointOf(scope, path, service);
   const spec = present<ServiceSpec>({
     Name: `${scope.stackName}_${key}`,
     Labels: scope.labels({
       ...deploy?.labels,
       ...dependencyLabel(scope, path, service),
       ...privilegeLabels(scope, path, service),
+      ...endpoint.labels,
       [imageLabel]: service.image ?? '',
     }),
     TaskTemplate: task,
     Mode: modeOf(scope, deployPath, deploy),
     UpdateConfig: updateConfigOf(scope, [...deployPath, 'update_config'], deploy?.update_config),
     RollbackConfig: updateConfigOf(scope, [...deployPath, 'rollback_config'], deploy?.rollback_config),
-    EndpointSpec: endpointOf(scope, path, service),
+    EndpointSpec: endpoint.spec,
   });
   scope.remember('service', spec.Name, path);
   scope.checkName('service', path, spec.Name);

@@ -1,5 +1,7 @@
 /** shoal compose ps: one line for each replica of a project's services. */
+
 import type { Command } from 'commander';
+import { addressedPorts } from '../../../proto/networks/port-addresses.ts';
 import { type Context, collect, listOptions, splitFilter } from '../../client/command-context.ts';
 import { type Column, type ListOptions, printLines, printList } from '../../output/output.ts';
 import { portText } from '../../output/task-table.ts';
@@ -94,7 +96,7 @@ function columns(stack: StackState, isCut: boolean, nowMs: number): Column<Row>[
     {
       heading: 'PORTS',
       field: 'Ports',
-      value: ({ of }) => (of.service.Endpoint.Ports ?? []).map(portText).join(', '),
+      value: ({ of }) => addressedPorts(of.service).map(portText).join(', '),
     },
   ];
 }

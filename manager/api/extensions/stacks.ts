@@ -9,6 +9,7 @@ import { type CompiledStack, checkStackName } from '../../../proto/compose/compo
 import { type Labels, type ServiceSpec, type Stack, stackLabel } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Change } from '../../model/change.ts';
+import { portAddressWarnings } from '../../model/networks/port-addresses.ts';
 import type { View } from '../../model/view.ts';
 import { planStack } from '../../stack/plan.ts';
 import { removeStack } from '../../stack/removal.ts';
@@ -118,7 +119,11 @@ function deployPlanner(host: ApiHost, request: Request): (cluster: ManagedCluste
         check: stackObjectChecks(cluster.store),
       },
     );
-    const warnings = [...named.warnings, ...mountWarningsAfter(cluster.store, changes, services)];
+    const warnings = [
+      ...named.warnings,
+      ...mountWarningsAfter(cluster.store, changes, services),
+      ...services.flatMap((spec) => portAddressWarnings(cluster.store, spec)),
+    ];
     return { changes, answer: stackSummaryAnswer({ ...named, warnings }) };
   };
 }

@@ -70,6 +70,17 @@ export const knownDifferences: readonly KnownDifference[] = [
     explains: ({ field, shoal }, files) => files.length > 1 && field === 'refused' && shoal === '',
   },
   {
+    what: 'a port with a host address',
+    reason: 'it answers only on that address; Docker warns and publishes it on all addresses',
+    examples: [service('ports: ["127.0.0.1:81:80"]')],
+    explains: (difference, files) =>
+      difference.field === 'Labels.shoal.publish-addresses' ||
+      // The same published port may be listed for several addresses.
+      (difference.field === 'refused' &&
+        /duplicate published ports/.test(String(difference.docker)) &&
+        JSON.stringify(files).includes('127.0.0.1')),
+  },
+  {
     what: 'ports of a service in several files',
     reason: 'Docker keeps one port for each published number, so 53/udp is lost beside 53/tcp',
     examples: [`${service('ports: ["53:53", "53:53/udp"]')}\n---\n${service('tty: true')}`],

@@ -157,11 +157,7 @@ describe('compose: forms that Docker accepts', () => {
     ],
     ['numbers that begin with a dot', ['deploy: {resources: {limits: {cpus: ".5", memory: .5G}}}']],
     ['services of another stack', ['depends_on: [metrics]'], /no service "metrics"/],
-    [
-      'an address of a port in the long form',
-      ['ports: [{target: 80, published: 80, host_ip: 127.0.0.1}]'],
-      /0\.0\.0\.0/,
-    ],
+    ['an address of a port in the long form', ['ports: [{target: 80, published: 80, host_ip: 127.0.0.1}]']],
     ['an env_file that need not be there', ['env_file: [{path: a.env, required: false}]']],
   ];
   for (const [what, lines, warning] of accepted) {

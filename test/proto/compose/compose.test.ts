@@ -115,7 +115,6 @@ describe('compose: files', () => {
       'compose.yml:8: services.web.user: the WHO variable is not set: defaulting to a blank string',
       'compose.yml:4: services.web.build: ignored: a stack does not build; push the image first',
       'compose.yml:5: services.web.container_name: ignored: other services find this one as web, not by its container name; add an alias under networks, or use `shoal compose up`',
-      "compose.yml:7: services.web.ports[0]: ignoring IP-address (127.0.0.1:80:80) service will listen on '0.0.0.0'",
       'compose.yml:9: networks.idle: not created: no service uses it',
     ];
     assert.deepEqual(
