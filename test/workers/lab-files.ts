@@ -70,6 +70,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/volumes/moves': { seconds: 120 },
   'lab/packages/installations': { seconds: 192 },
   'lab/services/autoscale': { seconds: 118 },
+  'lab/services/moved-tags': { seconds: 60, mostlyWaits: true },
   'lab/services/rollout-load': { seconds: 134, needsQuiet: true },
   'lab/services/service-extras': { seconds: 60 },
   'lab/services/service-rotation': { seconds: 66 },

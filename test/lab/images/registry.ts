@@ -23,6 +23,8 @@ export interface Registry {
   readonly caCertificate: string;
   /** Their passwords have three consecutive lengths, because the padding of base64 depends on the length. */
   readonly users: readonly RegistryUser[];
+  /** The registry accepts connections and answers nothing until `work` has ended. */
+  whileFrozen<T>(work: () => Promise<T>): Promise<T>;
   /** Ends the registry. A registry on a lab's switch also ends with the lab. */
   stop(): Promise<void>;
 }
@@ -66,10 +68,16 @@ export async function startRegistry(folder: string, enter: readonly string[]): P
   await waitFor(`the registry (see ${log})`, 30_000, () =>
     readFileSync(log, 'utf8').includes('listening on'),
   );
+  const signal = async (name: string) =>
+    void (await inside('sh', '-c', `kill -${name} ${started.stdout.trim()}`));
   return {
     caCertificate: readFileSync(certificate, 'utf8'),
     users,
-    stop: async () => void (await inside('sh', '-c', `kill ${started.stdout.trim()}`)),
+    whileFrozen: (work) =>
+      signal('STOP')
+        .then(work)
+        .finally(() => signal('CONT')),
+    stop: () => signal('TERM'),
   };
 }
 

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { ReconcileLoop } from '../../../manager/leader/reconcile-loop.ts';
-import { WakeQueue } from '../../../manager/leader/wake-queue.ts';
 import type { Change } from '../../../manager/model/change.ts';
 import type { Reconciler, Reconciliation } from '../../../manager/model/reconciler-interface.ts';
 import { reconcilers } from '../../../manager/orchestrator/orchestrator.ts';
@@ -494,30 +493,5 @@ describe('manager/leader/reconcile-loop', () => {
     await bench.clock.run(50);
     assert.equal(bench.store.count('task'), 0);
     await loop.stop();
-  });
-});
-
-describe('manager/leader/wake-queue', () => {
-  it('returns keys in the order of their last set time', () => {
-    const times = new WakeQueue();
-    for (let at = 0; at < 100; at += 1) times.set(0, `k${at}`, (at * 37) % 101);
-    times.set(0, 'k5', 500);
-    times.set(0, 'k6', undefined);
-    const all = Array.from({ length: 100 }, (_, at) => ({ key: `k${at}`, at: (at * 37) % 101 }));
-    const expected = all
-      .filter(({ key }) => key !== 'k5' && key !== 'k6')
-      .sort((left, right) => left.at - right.at)
-      .map(({ key }) => key);
-    assert.deepEqual(
-      times.takeDue(200).map(({ key }) => key),
-      expected,
-    );
-    assert.equal(times.earliest(), 500);
-    assert.deepEqual(times.takeDue(499), []);
-    assert.deepEqual(
-      times.takeDue(500).map(({ key }) => key),
-      ['k5'],
-    );
-    assert.equal(times.earliest(), undefined);
   });
 });

@@ -1,0 +1,221 @@
+/** A tag is pushed again and again to a real private registry. Two hosts must run what Docker would run. */
+import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { formCluster, tasksOf } from '../cluster.ts';
+import { type Registry, registryAddress, startLabRegistry } from '../images/registry.ts';
+import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { idle, serviceOf, waitForReason, waitForRunning } from '../requests.ts';
+
+const image = `${registryAddress}/app:latest`;
+const service = 'shop_app';
+const auth = '--with-registry-auth';
+
+describe('lab: a tag that is pushed again', () => {
+  let lab: Lab;
+  let host: LabHost;
+  let registry: Registry;
+  let file: string;
+  let pushed = 0;
+
+  before(async function () {
+    if (labMissing()) return this.skip();
+    lab = await Lab.up(2, 'shoal-tags');
+    host = lab.host(1);
+    await formCluster(lab, 1);
+    registry = await startLabRegistry(lab);
+    await host.engine('create', '--name', 'base', ...idle);
+    process.env.DOCKER_CONFIG = registry.users[0]!.dockerConfig;
+    file = join(process.env.DOCKER_CONFIG, 'compose.yml');
+    const quickly = { monitor: '1ms', parallelism: 0 };
+    const deploy = {
+      replicas: 2,
+      restart_policy: { delay: '1ms' },
+      update_config: quickly,
+      rollback_config: quickly,
+    };
+    writeFileSync(file, JSON.stringify({ services: { app: { image, deploy } } }));
+  });
+
+  after(() => {
+    delete process.env.DOCKER_CONFIG;
+    return lab?.down();
+  });
+
+  /** Moves the tag to a new image, which no engine keeps under that name. Returns its version. */
+  async function push(): Promise<number> {
+    pushed += 1;
+    const { stdout: former } = await host.engine('images', '-q', '--no-trunc', image);
+    await host.engine('commit', '--change', `ENV VERSION=${pushed}`, 'base', image);
+    await host.engine('push', image);
+    await host.engine('rmi', image);
+    if (former) await host.engine('tag', former.trim(), image);
+    return pushed;
+  }
+
+  /** The engines are asked, not the managers. */
+  async function containers(): Promise<{ on: LabHost; id: string; version: number }[]> {
+    const found = await Promise.all(
+      lab.hosts.map(async (on) => {
+        const listed = await on.engine(
+          'ps',
+          '-q',
+          '--filter',
+          `label=com.docker.swarm.service.name=${service}`,
+        );
+        const ids = listed.stdout.split('\n').filter(Boolean).sort();
+        if (ids.length === 0) return [];
+        const { stdout } = await on.engine('inspect', '--format', '{{.Config.Env}}', ...ids);
+        const versions = [...stdout.matchAll(/VERSION=(\d+)/g)].map((match) => Number(match[1]));
+        return ids.map((id, at) => ({ on, id, version: versions[at]! }));
+      }),
+    );
+    return found.flat();
+  }
+
+  const ids = async () => (await containers()).map(({ id }) => id);
+
+  function allRun(version: number, count = 2, without: readonly string[] = []) {
+    return waitFor(`${count} new containers with version ${version}`, 60_000, async () => {
+      const found = await containers();
+      assert.deepEqual(
+        found.map((one) => one.version),
+        Array(count).fill(version),
+      );
+      return found.every(({ id }) => !without.includes(id));
+    });
+  }
+
+  /** Runs a command, and expects that it replaces all containers. */
+  async function replacesWith(version: number, command: () => Promise<unknown>): Promise<void> {
+    const before = await ids();
+    await command();
+    await allRun(version, 2, before);
+  }
+
+  async function crashOne(): Promise<string> {
+    const [{ on, id }] = (await containers()) as [{ on: LabHost; id: string; version: number }];
+    await on.engine('kill', id);
+    return id;
+  }
+
+  /** Waits without the client, which would watch the converged service for some more seconds. */
+  async function run(...args: string[]) {
+    const output = await host.shoal(...args);
+    await waitFor('the update to end or pause', 60_000, async () => {
+      const { UpdateStatus } = await serviceOf(host, service);
+      return !['updating', 'rollback_started'].includes(UpdateStatus?.State ?? '');
+    });
+    return output;
+  }
+
+  const deploy = (...flags: string[]) => run('stack', 'deploy', '-d', '-c', file, ...flags, 'shop');
+  const update = (...flags: string[]) => run('service', 'update', '-d', ...flags, service);
+  const template = async () => (await serviceOf(host, service)).Spec.TaskTemplate;
+
+  it('pulls a tag without a digest again for each forced update', async () => {
+    const first = await push();
+    await deploy(auth, '--resolve-image', 'never');
+    await allRun(first);
+    assert.equal((await template()).ContainerSpec.Image, image);
+    await replacesWith(await push(), () => update('--force'));
+  });
+
+  it('restarts nothing when it pins the digest that runs', async () => {
+    const before = await ids();
+    await host.shoal('stack', 'deploy', '-q', auth, '-c', file, 'shop');
+    assert.match((await template()).ContainerSpec.Image, /^registry:5000\/app:latest@sha256:[0-9a-f]{64}$/);
+    assert.deepEqual(await ids(), before);
+    assert.equal((await tasksOf(host, service)).filter((task) => task.DesiredState !== 'shutdown').length, 2);
+  });
+
+  it('stores the digest and the platforms that the docker CLI stores', async () => {
+    const stored = [];
+    for (const client of ['shoal', 'docker'] as const) {
+      const untagged = image.replace(':latest', '');
+      await host[client]('service', 'create', '-d', auth, '--replicas', '0', '--name', client, untagged);
+      const { ContainerSpec, Placement } = (await serviceOf(host, client)).Spec.TaskTemplate;
+      stored.push([ContainerSpec.Image, Placement?.Platforms]);
+    }
+    const { ContainerSpec, Placement } = await template();
+    assert.deepEqual(stored[0], stored[1]);
+    assert.deepEqual([ContainerSpec.Image, Placement?.Platforms], stored[1]);
+    assert.equal(Placement?.Platforms?.length, 1);
+  });
+
+  it('keeps all replicas on the deployed image through a crash, scaling and a forced update', async () => {
+    const deployed = pushed;
+    await push();
+    await allRun(deployed, 2, [await crashOne()]);
+    await update('--replicas', '3');
+    await allRun(deployed, 3);
+    await update('--replicas', '2');
+    await allRun(deployed);
+    await replacesWith(deployed, () => update('--force'));
+  });
+
+  it('deploys the moved tag unless --resolve-image says otherwise, and rolls back to the former image', async () => {
+    for (const when of ['never', 'changed'])
+      assert.match((await deploy(auth, '--resolve-image', when)).stdout, /Nothing to change/);
+    await replacesWith(pushed, () => deploy(auth));
+    assert.match((await deploy(auth)).stdout, /Nothing to change/);
+    await replacesWith(pushed - 1, () => run('service', 'rollback', '-d', service));
+  });
+
+  it('updates a stack that the docker CLI has deployed, exactly as planned', async () => {
+    await replacesWith(pushed, () => host.docker('stack', 'deploy', '-d', auth, '-c', file, 'shop'));
+    await waitForRunning(host, service, 2);
+    const plan = async () => {
+      const { stdout } = await host.shoal('stack', 'plan', auth, '--format', 'json', '-c', file, 'shop');
+      return JSON.parse(stdout).Version as string;
+    };
+    await push();
+    const outdated = await plan();
+    await push();
+    await assert.rejects(deploy(auth, '--plan-version', outdated), /is out of date/);
+    await replacesWith(pushed, async () => deploy(auth, '--plan-version', await plan()));
+  });
+
+  it('updates to the same tag, also when the registry answers late', async () => {
+    await replacesWith(await push(), async () => {
+      // Longer than nodes wait for a registry when they have the tag.
+      const { updated } = await registry.whileFrozen(async () => {
+        const started = { updated: update(auth, '--image', image) };
+        await sleep(3_500);
+        return started;
+      });
+      await updated;
+    });
+  });
+
+  it('warns and keeps the digest when the registry refuses the look-up', async () => {
+    await push();
+    const { stdout, stderr } = await deploy();
+    assert.match(
+      stderr,
+      /app:latest could not be accessed on a registry .*keep the digest.*--with-registry-auth/,
+    );
+    assert.match(stdout, /Nothing to change/);
+  });
+
+  it('replaces a crashed task by the old version while an update is paused on a missing image', async () => {
+    const running = (await containers())[0]!.version;
+    const { stderr } = await update(auth, '--image', `${registryAddress}/app:missing`);
+    assert.match(stderr, /app:missing could not be accessed on a registry/);
+    await waitFor(
+      'the update to pause',
+      60_000,
+      async () => (await serviceOf(host, service)).UpdateStatus?.State === 'paused',
+    );
+    await allRun(running, 2, [await crashOne()]);
+  });
+
+  it('shows in the status that a task runs a local image because the pull failed', async () => {
+    await update(auth, '--no-resolve-image', '--image', image);
+    await allRun(pushed);
+    await registry.stop();
+    await replacesWith(pushed, () => update('--force'));
+    await waitForReason(host, service, /using the node's copy of .* because the pull failed/);
+  });
+});
