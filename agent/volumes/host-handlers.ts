@@ -1,9 +1,11 @@
-/** Measures, marks and removes volumes for the leader. */
+/** Measures, marks and removes volumes for the leader, and examines paths of the host. */
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import type { HostRequests } from '../../proto/volumes/requests.ts';
 import type { VolumeContext, VolumeHandlers } from './handler-types.ts';
+import { hostReport } from './host-paths.ts';
 
-export function hostHandlers({ volumes }: VolumeContext): VolumeHandlers<keyof HostRequests> {
+export function hostHandlers(context: VolumeContext): VolumeHandlers<keyof HostRequests> {
+  const { volumes } = context;
   return {
     async measure({ names }, { signal }) {
       const sizes = [];
@@ -21,5 +23,6 @@ export function hostHandlers({ volumes }: VolumeContext): VolumeHandlers<keyof H
       return { isMarked: await volumes.writeMarker(name, marker, isAllowed) };
     },
     remove: async ({ name }) => ({ existed: await volumes.remove(name) }),
+    paths: (request) => hostReport(context, request),
   };
 }

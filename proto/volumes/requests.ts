@@ -2,6 +2,7 @@
 
 import type { VolumeMarker } from '../objects/volume.ts';
 import type { BackupRequests } from './backup-requests.ts';
+import type { HostPathsRequest, HostReport } from './host-paths.ts';
 import type { TransferRequests } from './transfer-requests.ts';
 
 export interface VolumeSize {
@@ -34,6 +35,8 @@ export interface HostRequests {
     request: { readonly name: string };
     response: { readonly existed: boolean };
   };
+  /** What the host has of a compose project's data. */
+  paths: { request: HostPathsRequest; response: HostReport };
 }
 
 /** Each member is `kind: { request; response; progress? }`. */

@@ -45,6 +45,7 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'POST /swarm/volumes/:name/cancel': 'deploy',
   'POST /swarm/volumes/:name/import': 'deploy',
   'POST /swarm/volumes/:name/export': 'deploy',
+  'POST /swarm/volumes/host-paths': 'deploy',
 
   'GET /nodes': 'view',
   'GET /nodes/:id': 'view',
@@ -179,5 +180,7 @@ export function isChange(method: string, path: string): boolean {
   if (/^\/nodes\/[^/]+\/prune-images\/?$/.test(path)) return true;
   // These only change the store, and their records are in their log entries.
   if (/^\/(services|stacks|secrets|configs|nodes|users)\//.test(path)) return false;
-  return !/^\/(exec\/[^/]+\/(start|resize)|containers\/[^/]+\/(resize|wait)|auth)$/.test(path);
+  return !/^\/(exec\/[^/]+\/(start|resize)|containers\/[^/]+\/(resize|wait)|auth|swarm\/volumes\/host-paths)$/.test(
+    path,
+  );
 }

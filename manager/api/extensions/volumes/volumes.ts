@@ -23,6 +23,7 @@ import { mountWarnings } from '../../validation/mount-warnings.ts';
 import { type Assignment, assignmentChanges, assignmentResponse } from './assignment.ts';
 import { backupReportRoutes } from './backup-report.ts';
 import { volumeBackupRoutes } from './backups.ts';
+import { hostPathRoutes } from './host-paths.ts';
 import { moveRoutes } from './moves.ts';
 import { removalRoutes } from './removal.ts';
 import { visibleStore, volumeNameOf } from './volume-lookup.ts';
@@ -36,6 +37,7 @@ const routers: readonly ((host: ApiHost) => Router)[] = [
   moveRoutes,
   volumeBackupRoutes,
   backupReportRoutes,
+  hostPathRoutes,
 ];
 
 export function volumeRoutes(host: ApiHost): Router {

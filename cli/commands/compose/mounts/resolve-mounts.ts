@@ -1,0 +1,79 @@
+/**
+ * Makes the mounts of a Compose project work in a cluster. In: the output of `docker compose config`. Out: the same with
+ * configs, volumes and constraints, and a note for each choice. It reads the client's files and asks the cluster, and
+ * changes nothing. proto/compose/project-mounts/ decides.
+ */
+import type { ListedNode } from '../../../../proto/api/docker.ts';
+import type { MountedProject } from '../../../../proto/compose/project-mounts/project.ts';
+import {
+  decideMounts,
+  wantedPaths,
+  wantedVolumes,
+} from '../../../../proto/compose/project-mounts/project-mounts.ts';
+import {
+  isOutside,
+  isSystemPath,
+  type SourceOptions,
+  sourcesOf,
+} from '../../../../proto/compose/project-mounts/sources.ts';
+import type { Host, LocalPath, Survey } from '../../../../proto/compose/project-mounts/survey.ts';
+import { stackLabel } from '../../../../proto/objects/objects.ts';
+import { isShoalError, ShoalError } from '../../../../proto/runtime/errors.ts';
+import type { HostPathsRequest, NodeReport } from '../../../../proto/volumes/host-paths.ts';
+import type { Context } from '../../../client/command-context.ts';
+import { fetchServices } from '../../service/service.ts';
+import { explainOlderDaemon, getVolumes } from '../../volume/volume-requests.ts';
+import { localPath } from './local-paths.ts';
+
+export type { MountedProject };
+
+/** Throws a ShoalError with one line for each mount that can't be used. */
+export async function resolveMounts<Project extends MountedProject>(
+  context: Context,
+  project: Project,
+  options: SourceOptions & { readonly stackName: string },
+): Promise<{ project: Project; notes: readonly string[] }> {
+  const { stackName } = options;
+  const sources = sourcesOf(project, options).filter((source) => !isSystemPath(source));
+  const local = new Map<string, LocalPath>();
+  for (const source of sources)
+    local.set(source.path, await localPath(source.path, source.form === 'relative' || !isOutside(source)));
+  const own = { stackName, project, sources, local, hosts: [], records: [], deployed: [] };
+  const survey = await withCluster(context, own).catch((error: unknown) => {
+    // A manager of an earlier release can run a project without mounts.
+    if (isShoalError(error, 'not-supported') && wantedVolumes(own).length === 0) return own;
+    throw error;
+  });
+  const { refusals, ...resolved } = decideMounts<Project>({ ...survey, project });
+  if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));
+  return resolved;
+}
+
+async function withCluster(context: Context, own: Survey): Promise<Survey> {
+  const client = context.client();
+  const records = await getVolumes(client);
+  const services = await fetchServices(context, [`label=${stackLabel}=${own.stackName}`]);
+  const nodes = await client.get<ListedNode[]>('/nodes');
+  const known = { ...own, records, deployed: services.map(({ Spec }) => Spec) };
+  const ask = async (Paths: readonly string[]): Promise<Survey> => {
+    const Project = own.project.name ?? own.stackName;
+    const request: HostPathsRequest = { Project, Paths, Volumes: wantedVolumes(own) };
+    const reports = await client
+      .post<NodeReport[]>('/swarm/volumes/host-paths', request)
+      .catch(explainOlderDaemon);
+    return { ...known, hosts: hostsOf(nodes, reports) };
+  };
+  const asked = own.sources.map(({ path }) => path).filter((path) => path.startsWith('/'));
+  const survey = await ask(asked);
+  const wanted = wantedPaths(survey);
+  return wanted.every((path) => asked.includes(path)) ? survey : ask(wanted);
+}
+
+function hostsOf(nodes: readonly ListedNode[], reports: readonly NodeReport[]): Host[] {
+  return nodes
+    .flatMap((node) => {
+      const report = reports.find(({ NodeID }) => NodeID === node.ID);
+      return report ? [{ id: node.ID, name: node.Description.Hostname || node.ID, node, report }] : [];
+    })
+    .sort((a, b) => a.name.localeCompare(b.name));
+}

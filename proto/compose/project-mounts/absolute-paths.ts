@@ -1,0 +1,169 @@
+/** Decides on which nodes a service can use an absolute bind mount, and whether the directory is created. */
+import { runsAnywhere } from './project.ts';
+import { isOutside, normalized, type Source } from './sources.ts';
+import {
+  allowedHosts,
+  asFiles,
+  constraintsOf,
+  type Decision,
+  deployedMounts,
+  deployedNode,
+  deployedSpec,
+  type Host,
+  hasData,
+  hostNames,
+  isDeployedAsFiles,
+  isSameFile,
+  mayCreate,
+  problemsOf,
+  quoted,
+  refuse,
+  type Survey,
+  serviceOf,
+  servicesOf,
+  slotPinsOf,
+  writersOf,
+} from './survey.ts';
+
+const chooseNode = 'the constraint node.hostname==NODE under deploy.placement.constraints';
+
+/** The path on the nodes. `~` stays the home directory of whoever deployed first. */
+export function pathOnNodes(survey: Survey, { path, uses, inHome }: Source): string {
+  const earlier = deployedMounts(survey, uses).find(({ Type }) => Type === 'bind')?.Source;
+  return inHome !== undefined && earlier?.endsWith(inHome) ? earlier : path;
+}
+
+/** Undefined: the mount stays as it is, and its services run on any node. */
+export function decideAbsolute(survey: Survey, source: Source): Decision | undefined {
+  const path = pathOnNodes(survey, source);
+  const writers = writersOf(survey, source);
+  const isTied = (key: string) => !runsAnywhere(serviceOf(survey, key));
+  if (!servicesOf(source.uses).some(isTied)) return undefined;
+  const services = servicesOf([...source.uses, ...writers]).filter(isTied);
+  const holders = survey.hosts.filter(({ report }) => hasData(report.Paths[path]));
+  const same = deployedMounts(survey, source.uses).find(
+    ({ Source = '', VolumeOptions }) =>
+      normalized(VolumeOptions?.DriverConfig?.Options?.device ?? Source) === path,
+  );
+  // Such as $PWD/nginx.conf.
+  const isProjectFile = !isOutside(source) && source.form !== 'volume' && !same;
+  const isSent = holders.length === 0 || isDeployedAsFiles(survey, source);
+  const files = isProjectFile && isSent ? asFiles(survey, source) : undefined;
+  if (files) return files;
+  const search = {
+    survey,
+    source,
+    path,
+    services,
+    holders,
+    isWritten: writers.length > 0,
+    isDeployed: !!same,
+  };
+  const { hosts, isMissing } = findHosts(search);
+  if (isMissing && !mayCreate(source))
+    refuse(`exists on no node that can run ${services.join(', ')}. Create it on one of them`);
+  // A changed option would restart the tasks.
+  const creates = same ? same.BindOptions?.CreateMountpoint === true : isMissing;
+  const choice = { kind: 'bind', path, creates } as const;
+  const tie = { what: path, services, nodeIds: hosts?.map(({ id }) => id), kind: 'path', isMissing } as const;
+  const note = hosts
+    ? `is ${isMissing ? 'created ' : ''}on ${hostNames(hosts)}`
+    : `is on no node yet${creates ? ', and is created' : ''}`;
+  return { choice, note, tie: search.isWritten || needsNode(search, hosts, creates) ? tie : undefined };
+}
+
+/** Whether a path that is only read is lacking on some of the nodes that its services could run on. */
+function needsNode(search: Search, hosts: Found['hosts'], creates: boolean): boolean {
+  const { survey, path, services, holders, isDeployed } = search;
+  if (!hosts || (creates && holders.length === 0)) return false;
+  // A node that is down for a while is no reason to change a deployed service.
+  const mayLack = (host: Host) => !hosts.includes(host) && (!isDeployed || path in host.report.Paths);
+  return allowedHosts(survey, services).some(mayLack) || earlierNode(search) !== undefined;
+}
+
+interface Search {
+  readonly survey: Survey;
+  readonly source: Source;
+  readonly path: string;
+  readonly services: readonly string[];
+  /** The nodes with data at the path. */
+  readonly holders: readonly Host[];
+  readonly isWritten: boolean;
+  /** Whether a deployed service has this mount already. */
+  readonly isDeployed: boolean;
+}
+
+/** `hosts` is absent when any node will do. */
+interface Found {
+  readonly hosts?: readonly Host[];
+  readonly isMissing: boolean;
+}
+
+function findHosts(search: Search): Found {
+  const { survey, path, services, holders, isWritten, isDeployed } = search;
+  const allowed = allowedHosts(survey, services);
+  const isChosen = constraintsOf(survey, services).some((one) => /^\s*node\.(id|hostname)\s*==/i.test(one));
+  const earlier = earlierNode(search);
+  const host = allowed.find(({ id }) => isChosen || id === earlier);
+  const state = host?.report.Paths[path];
+  if (host && state?.Kind !== 'missing')
+    return { hosts: [host], isMissing: !state && isChosen && !isDeployed && mayCreate(search.source) };
+  const usable = holders.filter((one) => allowed.includes(one));
+  if (usable.length > 0) {
+    const [first, ...others] = usable.map(({ report }) => report.Paths[path]);
+    if (isWritten && others.some((other) => !isSameFile(first, other)))
+      refuse(
+        `holds data on ${hostNames(usable)}. Choose one with ${chooseNode}, or add shoal.volume.sticky=false under deploy.labels if the nodes share the path`,
+      );
+    return { hosts: usable, isMissing: false };
+  }
+  const silent = allowed.filter(({ report }) => !report.Paths[path]);
+  if (silent.length > 0 && !isDeployed)
+    refuse(
+      `may hold data on a node: ${problemsOf(silent)}. Try again when all nodes can be asked, or choose the node with ${chooseNode}`,
+    );
+  if (earlier && !isChosen && !survey.hosts.find(({ id }) => id === earlier)?.report.Paths[path])
+    refuse(
+      `was on a node that has left the cluster or can’t be asked. Bring that node back, or choose another with ${chooseNode}`,
+    );
+  // Whoever has created the directory wants it there.
+  const prepared = allowed.filter(({ report }) => report.Paths[path]?.Kind === 'empty');
+  if (prepared.length > 0 && (!host || !isWritten)) return { hosts: prepared, isMissing: false };
+  requireNoOtherData(search, host);
+  return { ...(host && { hosts: [host] }), isMissing: !isDeployed };
+}
+
+/** The id of the node on which the services have used the path, or another one of their host. */
+function earlierNode({ survey, services, isDeployed }: Search): string | undefined {
+  const pinned = services.map((key) => slotPinsOf(survey, key)[0]?.NodeID);
+  const deployed = services.map((key) => (isDeployed ? deployedNode(survey, key) : undefined));
+  return [...pinned, ...deployed].find(Boolean);
+}
+
+/** Refuses to create the directory while the data that belongs into it seems to be elsewhere. */
+function requireNoOtherData(search: Search, host: Host | undefined): void {
+  const { survey, source, path, services, holders, isWritten, isDeployed } = search;
+  const node = host ? `node ${host.name}` : 'a node';
+  const empty = `or start without data by running \`mkdir -p ${quoted(path)}\` there`;
+  if (holders.length > 0)
+    refuse(
+      `holds data on ${hostNames(holders)}, where the constraints don’t let ${services.join(', ')} run. Change them, or copy the data to ${node} that they allow, ${empty}`,
+    );
+  if (isDeployed) return;
+  if (hasData(survey.local.get(source.path)))
+    refuse(
+      `holds data on this machine, but on no node. Mount a volume instead and fill it with \`shoal volume import NAME ${quoted(source.path)}\`, or copy the data to the same path on ${node}, ${empty}`,
+    );
+  if (!isWritten) return;
+  const former = deployedMounts(survey, source.uses).find(
+    ({ Type, ReadOnly }) => Type !== 'tmpfs' && !ReadOnly,
+  );
+  if (former?.Source)
+    refuse(
+      `does not exist, and the deployed service has its data in ${former.Source}. Copy that data to this path on ${node}, ${empty}`,
+    );
+  if (host && services.some((key) => slotPinsOf(survey, key).length > 0 && !deployedSpec(survey, key)))
+    refuse(
+      `is missing on ${node}, where ${services.join(', ')} had data before. Bring the data to this path, ${empty}`,
+    );
+}

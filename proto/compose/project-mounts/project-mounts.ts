@@ -1,0 +1,136 @@
+/**
+ * Decides what the bind mounts and volumes of a Compose project become in a cluster. In: the project, and what the
+ * client and the nodes have at its paths. Out: the project with configs, volumes and constraints, a note for each
+ * choice, and refusals. No service starts empty beside data that exists or may exist. Pure.
+ */
+import { isShoalError } from '../../runtime/errors.ts';
+import { decideAbsolute, pathOnNodes } from './absolute-paths.ts';
+import { groupsOf, pinOf, requireKnownVolume, requireNoAnonymousData, volumeTie } from './placement.ts';
+import type { MountedProject } from './project.ts';
+import { decideRelative, type Parent, possiblePaths } from './relative-paths.ts';
+import { withMounts, withPins } from './rewrite.ts';
+import { below, localVolumesOf, nameFor, type Source } from './sources.ts';
+import {
+  asFiles,
+  type Decision,
+  hostNames,
+  hostsWithVolume,
+  recordOf,
+  refuse,
+  type Survey,
+  servicesOf,
+  type Tie,
+} from './survey.ts';
+
+export interface ResolvedMounts<Project> {
+  readonly project: Project;
+  readonly notes: readonly string[];
+  readonly refusals: readonly string[];
+}
+
+/** The beginnings of the names of all volumes that matter. */
+export function wantedVolumes({ project, stackName, sources }: Survey): string[] {
+  return [
+    ...localVolumesOf(project, stackName).keys(),
+    ...sources.map(({ relative }) => nameFor(stackName, relative)),
+  ];
+}
+
+/** The paths to ask the nodes for. Their answers may lead to more, such as the directory where Compose ran. */
+export function wantedPaths(survey: Survey): string[] {
+  const paths = survey.sources.flatMap((source) =>
+    source.form === 'relative'
+      ? survey.hosts.flatMap((host) => possiblePaths(survey, source, host))
+      : pathOnNodes(survey, source),
+  );
+  return [...new Set(paths)].filter((path) => path.startsWith('/'));
+}
+
+/** A deploy is one request of at most 4 MiB, and has the files in base64. */
+const maxSentBytes = 2_560 * 1024;
+
+type Attempt = <T>(subject: string, decide: () => T) => T | undefined;
+
+export function decideMounts<Project extends MountedProject>(
+  survey: Survey & { readonly project: Project },
+): ResolvedMounts<Project> {
+  const refusals: string[] = [];
+  const attempt: Attempt = (subject, decide) => {
+    try {
+      return decide();
+    } catch (error) {
+      if (!isShoalError(error)) throw error;
+      refusals.push(`${subject} ${error.message}`);
+      return undefined;
+    }
+  };
+  const { stackName } = survey;
+  const decided = decideSources(survey, attempt);
+  const notes = decided.map(({ source, decision }) => `${subjectOf(source)} ${decision.note}`);
+  for (const [name, uses] of localVolumesOf(survey.project, stackName)) {
+    attempt(`volume ${name}`, () => requireKnownVolume(survey, name, uses));
+    const found = recordOf(survey, name) ? [] : hostsWithVolume(survey, name);
+    if (found.length === 1)
+      notes.push(`volume ${name} exists on ${hostNames(found)}, and is used with its data`);
+  }
+  for (const key of Object.keys(survey.project.services ?? {}))
+    attempt(`${key}:`, () => requireNoAnonymousData(survey, key));
+  attempt('the mounted files', () => requireFewFiles(decided));
+  const chosen = decided.map(({ source, decision }) => ({ source, choice: decision.choice }));
+  const project = withMounts<Project>(survey.project, stackName, chosen);
+  const ties: Tie[] = [
+    ...decided.flatMap(({ decision }) => decision.tie ?? []),
+    ...[...localVolumesOf(project, stackName)].flatMap(
+      ([name, uses]) => attempt(`volume ${name}`, () => volumeTie(survey, name, uses)) ?? [],
+    ),
+  ];
+  const pins = groupsOf(ties).flatMap((group) => {
+    const subject = `${shortList(group.services)}:`;
+    const pin = attempt(subject, () => pinOf(survey, group));
+    const reasons = new Set(group.ties.map(({ what }) => what));
+    if (pin?.host) notes.push(`${subject} stays on node ${pin.host.name}, with ${shortList([...reasons])}`);
+    return pin ?? [];
+  });
+  return { project: withPins(project, pins), notes, refusals };
+}
+
+function requireFewFiles(decided: readonly Parent[]): void {
+  const files = decided.flatMap(({ decision: { choice } }) => (choice.kind === 'files' ? choice.files : []));
+  const bytes = files.reduce((sum, file) => sum + (file.isDirectory ? 0 : file.bytes), 0);
+  if (bytes > maxSentBytes)
+    refuse(
+      `have ${Math.ceil(bytes / 1024)} KiB, but a deploy can send only ${maxSentBytes / 1024} KiB. Put the largest into an image, or into a volume with \`shoal volume import\``,
+    );
+}
+
+/** Some projects mount one path in dozens of services. */
+function shortList(names: readonly string[]): string {
+  return names.length > 4 ? `${names.slice(0, 3).join(', ')} and ${names.length - 3} more` : names.join(', ');
+}
+
+function subjectOf({ form, path, relative, uses }: Source): string {
+  return `${shortList(servicesOf(uses))}: ${form === 'relative' ? relative : path}`;
+}
+
+function decideSources(survey: Survey, attempt: Attempt): Parent[] {
+  const decided: Parent[] = [];
+  const refused: Source[] = [];
+  for (const source of survey.sources) {
+    const contains = ({ form, path }: Source) =>
+      form === 'relative' && below(path, source.path) !== undefined;
+    const decide = (): Decision | undefined => {
+      if (source.form !== 'relative') return decideAbsolute(survey, source);
+      // The import of the directory around it will bring its data along.
+      if (refused.some(contains)) return asFiles(survey, source);
+      const parents = decided.filter((one) => contains(one.source));
+      const withData = parents.findLast(({ decision: { choice } }) =>
+        choice.kind === 'volume' ? !choice.isNew && !choice.subpath : choice.kind === 'in-place',
+      );
+      return decideRelative(survey, source, withData);
+    };
+    const decision = attempt(subjectOf(source), decide);
+    if (decision) decided.push({ source, decision });
+    else refused.push(source);
+  }
+  return decided;
+}

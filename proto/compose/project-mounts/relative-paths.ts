@@ -1,0 +1,296 @@
+/** Decides what takes the place of a relative bind mount: files that are sent along, a volume, or a path of a node. */
+import { hostPathLabel, type PathState } from '../../volumes/host-paths.ts';
+import { runsAnywhere } from './project.ts';
+import { below, hashOf, nameFor, normalized, type Source, splitPath } from './sources.ts';
+import {
+  asFiles,
+  type Decision,
+  deployedMounts,
+  deployedMountsOf,
+  deployedNode,
+  type Host,
+  hasData,
+  hostsWithVolume,
+  isDeployedAsFiles,
+  isEngineBefore,
+  isSameFile,
+  mayCreate,
+  problemsOf,
+  quoted,
+  recordOf,
+  refuse,
+  type Survey,
+  serviceOf,
+  servicesOf,
+  slotPinsOf,
+  writersOf,
+} from './survey.ts';
+
+/** A path on a node. `state` is undefined when the node could not tell. */
+interface Place {
+  readonly host: Host;
+  readonly path: string;
+  readonly state: PathState | undefined;
+}
+
+/** The nearest mounted directory with data that contains a source. */
+export interface Parent {
+  readonly source: Source;
+  readonly decision: Decision;
+}
+
+/** Older engines ignore a mount's `subpath`, and would mount the whole volume. */
+const firstEngineWithSubpaths = 26;
+
+/** The names of the volumes for a source: one for a directory, one that contains a file, and the start of in-place ones. */
+function volumeNames({ stackName }: Survey, { relative }: Source) {
+  const name = nameFor(stackName, relative);
+  return { name, fileName: `${name}.file`, inPlace: `${name}.at-` };
+}
+
+export function decideRelative(survey: Survey, source: Source, parent: Parent | undefined): Decision {
+  const { name } = volumeNames(survey, source);
+  const local = survey.local.get(source.path);
+  const decision =
+    existingVolume(survey, source) ??
+    keptInPlace(survey, source) ??
+    (silentHolder(survey, source) ? undefined : asFiles(survey, source)) ??
+    (parent && partOfParent(survey, source, parent));
+  if (decision) return decision;
+  if (local?.Kind === 'missing' && isDeployedAsFiles(survey, source))
+    refuse('was sent along by the last deploy, but is missing here. Bring it back, or remove the mount');
+  const places = placesOf(survey, source);
+  const found = places.filter(({ state }) => hasData(state));
+  if (found.length > 0 || hasData(local)) return useData(survey, source, found);
+  requireNoHiddenData(survey, source, places);
+  if (local?.Kind === 'missing' && !mayCreate(source))
+    refuse('does not exist. Create it, or set bind.create_host_path: true');
+  const choice = { kind: 'volume', name, isNew: true, copiesImage: copiesImage(survey, source) } as const;
+  return { choice, note: `is missing or empty here and on all nodes, and becomes volume ${name}` };
+}
+
+/** The volume from an import or an earlier deploy. One that nothing could write to has no data, and does not count. */
+function existingVolume(survey: Survey, source: Source): Decision | undefined {
+  const { name, fileName } = volumeNames(survey, source);
+  const unused = hasData(survey.local.get(source.path)) ? ', and the data on this machine is not used' : '';
+  const file = recordOf(survey, fileName);
+  if (file) {
+    requireSubpaths(survey, file.NodeID);
+    const choice = { kind: 'volume', name: fileName, subpath: splitPath(source.path).name } as const;
+    return { choice, note: `is in volume ${fileName}${unused}` };
+  }
+  const copies = hostsWithVolume(survey, name);
+  const isMounted = deployedMounts(survey, source.uses).some(({ Source }) => Source === name);
+  // A deploy whose tasks never started has decided nothing that is worth hiding the client's data for.
+  const isUsed = copies.length > 0 || (isMounted && !unused);
+  const record = recordOf(survey, name);
+  // The command may name only the services that read it.
+  const isWritten =
+    writersOf(survey, source).length > 0 || deployedMountsOf(survey, name).some((one) => !one.ReadOnly);
+  if (!record && !(isUsed && isWritten)) return undefined;
+  const isNew = copies.length === 0 && (!record || record.State === 'ready');
+  const choice = { kind: 'volume', name, isNew, copiesImage: copiesImage(survey, source) } as const;
+  return { choice, note: `is volume ${name}${unused}` };
+}
+
+/**
+ * A new volume belongs to root, like a directory that Compose creates. When the user has prepared the directory for
+ * another owner, the volume takes its owner from the image.
+ */
+function copiesImage(survey: Survey, source: Source): boolean {
+  const { name } = volumeNames(survey, source);
+  const deployed = deployedMounts(survey, source.uses).find(({ Source }) => Source === name);
+  if (deployed) return !deployed.VolumeOptions?.NoCopy;
+  const { Kind, files: [top] = [] } = survey.local.get(source.path) ?? {};
+  const isPrepared = Kind === 'empty' && top !== undefined && (top.uid !== 0 || (top.mode & 0o022) !== 0);
+  return isPrepared && !recordOf(survey, name) && source.uses.some(({ isWritable }) => isWritable);
+}
+
+/** The places that earlier deploys have used for the source. The path is undefined when the node could not tell. */
+function earlierPlaces(survey: Survey, source: Source) {
+  const { inPlace } = volumeNames(survey, source);
+  return survey.hosts.flatMap((host) =>
+    host.report.Volumes.filter(({ Name }) => Name.startsWith(inPlace)).map(({ Name }) => ({
+      host,
+      path: host.report.VolumePaths[Name],
+    })),
+  );
+}
+
+/** A node on which an earlier deploy has used the source, and which can't be asked now. */
+function silentHolder(survey: Survey, source: Source): Host | undefined {
+  return earlierPlaces(survey, source).find(({ path }) => path === undefined)?.host;
+}
+
+function keptInPlace(survey: Survey, source: Source): Decision | undefined {
+  const { inPlace } = volumeNames(survey, source);
+  for (const use of source.uses) {
+    const { Source = '', VolumeOptions } = deployedMounts(survey, [use])[0] ?? {};
+    const path = VolumeOptions?.Labels?.[hostPathLabel];
+    const host = survey.hosts.find(({ id }) => id === deployedNode(survey, use.service));
+    if (Source.startsWith(inPlace) && path && host && host.report.Paths[path]?.Kind !== 'missing')
+      return inPlaceDecision(survey, source, { host, path }, Boolean(VolumeOptions?.Subpath));
+  }
+  const earlier = earlierPlaces(survey, source);
+  const existing = earlier
+    .flatMap(({ host, path }) => (path ? [{ host, path, state: host.report.Paths[path] }] : []))
+    .filter(({ state }) => state && state.Kind !== 'missing');
+  const [place, ...others] = existing;
+  if (!place || others.length > 0) return undefined;
+  // The project may have moved, and left an empty directory behind.
+  const isLeft = !hasData(place.state) && placesOf(survey, source).some(({ state }) => hasData(state));
+  return isLeft ? undefined : inPlaceDecision(survey, source, place, place.state?.Kind === 'file');
+}
+
+function inPlaceDecision(
+  survey: Survey,
+  source: Source,
+  { host, path }: Pick<Place, 'host' | 'path'>,
+  isFile: boolean,
+): Decision {
+  if (isFile) requireSubpaths(survey, host.id);
+  // An engine keeps the options of a volume that exists, so another path needs another name.
+  const name = volumeNames(survey, source).inPlace + hashOf(path);
+  return {
+    choice: { kind: 'in-place', name, path, isFile },
+    note: `is data, and is used where it is: ${path} on node ${host.name}`,
+    tie: { what: source.relative, services: servicesOf(source.uses), nodeIds: [host.id], kind: 'path' },
+  };
+}
+
+/** Undefined when the parent has no data yet. The source then gets a volume of its own, which needs no `subpath`. */
+function partOfParent(survey: Survey, source: Source, parent: Parent): Decision | undefined {
+  const { choice, tie } = parent.decision;
+  const rest = below(parent.source.path, source.path);
+  const note = `is part of ${parent.source.relative}`;
+  if (choice.kind === 'in-place') {
+    return {
+      choice: { kind: 'bind', path: `${choice.path}/${rest}`, creates: mayCreate(source) },
+      note,
+      tie: tie && { ...tie, services: [...tie.services, ...servicesOf(source.uses)] },
+    };
+  }
+  if (choice.kind !== 'volume' || choice.isNew) return undefined;
+  requireSubpaths(survey, recordOf(survey, choice.name)?.NodeID);
+  return {
+    choice: { kind: 'volume', name: choice.name, subpath: rest },
+    note: `${note}, and has to exist in volume ${choice.name}`,
+  };
+}
+
+function requireSubpaths({ hosts }: Survey, nodeId: string | undefined): void {
+  const host = hosts.find(({ id }) => id === nodeId);
+  if (host && isEngineBefore(host, firstEngineWithSubpaths))
+    refuse(
+      `is a single file or a part of a volume, which the Docker Engine of node ${host.name} can’t mount. Upgrade it to ${firstEngineWithSubpaths} or newer, or mount the whole directory`,
+    );
+}
+
+/** All paths at which a node may have the source's data. */
+export function possiblePaths(survey: Survey, source: Source, host: Host): string[] {
+  const earlierPaths = (one: Source) =>
+    [
+      ...earlierPlaces(survey, one).map((place) => (place.host === host ? place.path : undefined)),
+      ...deployedMounts(survey, one.uses).map(({ Type, Source, VolumeOptions }) =>
+        Type === 'bind' ? Source : VolumeOptions?.Labels?.[hostPathLabel],
+      ),
+    ].filter((path) => path !== undefined);
+  // Where one path of the project was used, the others may be too.
+  const directories = survey.sources
+    .filter(({ form }) => form === 'relative')
+    .flatMap((one) => {
+      const end = one.relative.slice(1);
+      const paths = earlierPaths(one).filter((path) => path.endsWith(end));
+      return paths.map((path) => path.slice(0, path.length - end.length));
+    });
+  const paths = [...directories, ...host.report.Containers.map(({ Directory }) => Directory)].map(
+    (directory) => normalized(`${directory}/${source.relative}`),
+  );
+  return [...new Set([source.path, ...earlierPaths(source), ...paths])].filter((one) => one.startsWith('/'));
+}
+
+function placesOf(survey: Survey, source: Source): Place[] {
+  return survey.hosts.flatMap((host) => {
+    const paths = possiblePaths(survey, source, host);
+    // A client on Windows has no path to ask for, but a node that can't be asked may know others.
+    if (paths.length === 0 && host.report.Problem) return [{ host, path: source.path, state: undefined }];
+    return paths.map((path) => ({ host, path, state: host.report.Paths[path] }));
+  });
+}
+
+/** Uses the data where it is, if that is on a node and there is no other. */
+function useData(survey: Survey, source: Source, found: readonly Place[]): Decision {
+  const local = survey.local.get(source.path);
+  const roaming = servicesOf(source.uses).filter((key) => runsAnywhere(serviceOf(survey, key)));
+  if (roaming.length > 0)
+    refuse(
+      `holds data, which can be on one node only, but ${roaming.join(', ')} is global or has shoal.volume.sticky=false. Change that, add :ro if the files are few and only read, or mount an absolute path that all nodes have`,
+    );
+  const silent = silentHolder(survey, source);
+  const copies = found.filter(
+    ({ state }, at) => !found.slice(0, at).some((other) => isSameFile(other.state, state)),
+  );
+  const isOnlyHere = hasData(local) && !copies.some(({ state }) => isSameFile(state, local));
+  const [first] = copies;
+  if (first && copies.length === 1 && !isOnlyHere && !silent)
+    return inPlaceDecision(survey, source, first, first.state?.Kind === 'file');
+  const commands = [
+    ...(isOnlyHere ? [importCommand(survey, source, { path: source.path, state: local })] : []),
+    ...copies.map((place) => importCommand(survey, source, place)),
+  ];
+  const where = [
+    ...(isOnlyHere ? ['on this machine'] : []),
+    ...copies.map(({ host, path }) => `in ${path} on node ${host.name}`),
+    ...(silent ? [`on node ${silent.name}, which ${silent.report.Problem}`] : []),
+  ];
+  const isSmall = local?.files !== undefined && isOnlyHere;
+  return refuse(
+    `holds data ${where.join(' and ')}. Copy ${where.length > 1 ? 'the right data' : 'it'} into a volume with ${commands.map((one) => `\`${one}\``).join(' or ')}${isSmall ? ', or add :ro to its mounts if services only read it' : ''}`,
+  );
+}
+
+function importCommand(
+  survey: Survey,
+  source: Source,
+  { host, path, state }: Omit<Place, 'host'> & { host?: Host },
+): string {
+  const names = volumeNames(survey, source);
+  const isFile = state?.Kind === 'file';
+  const name = isFile ? names.fileName : names.name;
+  // Tasks that only read have left empty volumes of the name.
+  const [holder] = hostsWithVolume(survey, name);
+  const missing = survey.sources.filter(
+    (one) => !host && below(path, one.path) && survey.local.get(one.path)?.Kind === 'missing',
+  );
+  const first = [
+    ...(holder ? [`shoal volume assign ${name} ${holder.name}`] : []),
+    ...(missing.length > 0 ? [`mkdir -p ${missing.map((one) => quoted(one.path)).join(' ')}`] : []),
+  ];
+  const command = `shoal volume import ${holder ? '--force ' : ''}${name}`;
+  if (!isFile && !host) return [...first, `${command} ${quoted(path)}`].join(' && ');
+  const file = splitPath(path);
+  const tar = `tar -C ${quoted(isFile ? file.directory : path)} -cf - ${quoted(isFile ? `./${file.name}` : '.')}`;
+  return [...first, `${host ? `ssh ${host.name} ${quoted(tar)}` : tar} | ${command} -`].join(' && ');
+}
+
+/** Refuses to start empty while data may be where nobody could look. */
+function requireNoHiddenData(survey: Survey, source: Source, places: readonly Place[]): void {
+  const { name, inPlace } = volumeNames(survey, source);
+  const deployed = deployedMounts(survey, source.uses);
+  if (deployed.some(({ Type, Source }) => Source === name || Type === 'tmpfs')) return;
+  const ways = `import its data with \`shoal volume import ${name} PATH\`, or start without data with \`shoal volume assign ${name} NODE --empty\``;
+  const silent = [...new Set(places.filter(({ state }) => !state).map(({ host }) => host))];
+  if (silent.length > 0)
+    refuse(`may hold data on a node: ${problemsOf(silent)}. Try again when all nodes can be asked, ${ways}`);
+  const [earlier] = earlierPlaces(survey, source);
+  if (earlier)
+    refuse(
+      `was ${earlier.path} on node ${earlier.host.name}, and is missing there. Bring it back or create it again, ${ways}`,
+    );
+  const isLost =
+    deployed.some(({ Source }) => Source?.startsWith(inPlace)) ||
+    servicesOf(source.uses).some((key) =>
+      slotPinsOf(survey, key).some(({ State }) => State === 'node-removed'),
+    );
+  if (isLost) refuse(`may hold data on a node that has left the cluster. Let that machine join, ${ways}`);
+}

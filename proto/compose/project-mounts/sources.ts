@@ -1,0 +1,148 @@
+/** Lists the paths and local volumes that a project mounts, and names the objects that take the place of paths. */
+import { isLocalVolume } from '../../options/volume-mounts.ts';
+import { groupBy } from '../../runtime/grouping.ts';
+import { type MountedProject, type ProjectMount, unescaped } from './project.ts';
+
+export interface Use {
+  readonly service: string;
+  readonly target: string;
+  readonly isWritable: boolean;
+  readonly mount: ProjectMount;
+}
+
+/** A path with all of its mounts. */
+export interface Source {
+  /** Absolute, with slashes. */
+  readonly path: string;
+  /** The path from the project's directory: `.`, `./data` or `../data`. It is the same on all clients. */
+  readonly relative: string;
+  /** How the compose file has it. `volume`: as the device of a named volume. */
+  readonly form: 'relative' | 'absolute' | 'volume';
+  /** `/data` for `~/data`. */
+  readonly inHome?: string | undefined;
+  readonly uses: readonly Use[];
+}
+
+export interface SourceOptions {
+  readonly directory: string;
+  /** The project with the paths as they are in the files. Without it, paths inside `directory` count as relative. */
+  readonly unresolved?: MountedProject | undefined;
+}
+
+/** Each host has its own, and a task means that of its node. */
+const systemPaths = [
+  /^\/(etc|home|mnt|media|tmp|usr|var|var\/log|(var\/)?run)?$/,
+  /^\/(dev|proc|sys|boot|bin|sbin|lib|lib64|usr\/(bin|sbin|lib|lib64|include|share\/(zoneinfo|ca-certificates)))(\/|$)/,
+  /^\/usr\/src$|^\/etc\/ssl\/certs(\/ca-certificates\.crt)?$|^\/tmp\/\.X11-unix(\/|$)/,
+  /^\/etc\/(localtime|timezone|hostname|hosts|resolv\.conf|machine-id|os-release|passwd|group)$/,
+  /^\/(var\/)?run\/(containerd|dbus|docker|log|shoal|systemd|udev|user|utmp)(\/|$)/,
+  /^\/var\/lib\/(containerd|docker(\/containers|\/volumes)?)$/,
+  /^\/var\/log\/(journal|syslog|messages|auth\.log|kern\.log)$/,
+  /\.sock(et)?$/,
+];
+
+export function isSystemPath({ path, form }: Source): boolean {
+  return form !== 'relative' && systemPaths.some((pattern) => pattern.test(path));
+}
+
+/** Without `.`, `..` and a final slash. A path of Windows gets slashes. */
+export function normalized(path: string): string {
+  const [root = '', ...parts] = path.split(/^[a-z]:\\/i.test(path) ? /[\\/]/ : '/');
+  const kept: string[] = [];
+  for (const part of parts) {
+    if (part === '..') kept.pop();
+    else if (part !== '' && part !== '.') kept.push(part);
+  }
+  return `${root}/${kept.join('/')}`;
+}
+
+/** The rest of `path` when it is below `directory`. */
+export function below(directory: string, path: string): string | undefined {
+  const start = directory.endsWith('/') ? directory : `${directory}/`;
+  return path.startsWith(start) && path !== start ? path.slice(start.length) : undefined;
+}
+
+export function splitPath(path: string): { directory: string; name: string } {
+  return { directory: normalized(`${path}/..`), name: path.slice(path.lastIndexOf('/') + 1) };
+}
+
+function relativePath(directory: string, path: string): string {
+  const [from = [], to = []] = [directory, path].map((one) => one.split('/').filter(Boolean));
+  let common = 0;
+  while (common < from.length && from[common] === to[common]) common += 1;
+  const up = common < from.length ? from.slice(common).map(() => '..') : ['.'];
+  return [...up, ...to.slice(common)].join('/');
+}
+
+export function isOutside({ relative }: Pick<Source, 'relative'>): boolean {
+  return /^\.\.(\/|$)/.test(relative);
+}
+
+export function usesOf({ services = {} }: MountedProject): Use[] {
+  return Object.entries(services).flatMap(([service, { volumes = [] }]) =>
+    volumes.map((mount) => {
+      return { service, mount, target: normalized(unescaped(mount.target)), isWritable: !mount.read_only };
+    }),
+  );
+}
+
+/** A directory comes before the paths in it. */
+export function sourcesOf(project: MountedProject, { directory, unresolved }: SourceOptions): Source[] {
+  const written = usesOf(unresolved ?? {});
+  const formOf = ({ service, target, mount }: Use, relative: string): Pick<Source, 'form' | 'inHome'> => {
+    if (mount.type === 'volume') return { form: 'volume' };
+    const text = written.find((one) => one.service === service && one.target === target)?.mount.source;
+    if (text?.startsWith('~')) return { form: 'absolute', inHome: normalized(unescaped(text)).slice(1) };
+    const isAbsolute = text === undefined ? isOutside({ relative }) : /^(\/|[a-z]:\\)/i.test(text);
+    return { form: isAbsolute ? 'absolute' : 'relative' };
+  };
+  const mounted = usesOf(project).flatMap((use) => {
+    const text = pathOf(project, use.mount);
+    if (text === undefined) return [];
+    const path = normalized(unescaped(text));
+    const relative = relativePath(normalized(directory), path);
+    return [{ path, relative, ...formOf(use, relative), use }];
+  });
+  return [...groupBy(mounted, ({ path }) => path).values()]
+    .map((all): Source => {
+      const withForm = (wanted: Source['form']) => all.find(({ form }) => form === wanted);
+      const { use: _, ...source } = withForm('volume') ?? withForm('relative') ?? all[0]!;
+      return { ...source, uses: all.map(({ use }) => use) };
+    })
+    .sort((a, b) => (a.path < b.path ? -1 : 1));
+}
+
+function pathOf({ volumes }: MountedProject, { type, source = '' }: ProjectMount): string | undefined {
+  if (type === 'bind') return source || undefined;
+  const { o = '', device } = (type === 'volume' && volumes?.[source]?.driver_opts) || {};
+  return /\br?bind\b/.test(o) && device?.startsWith('/') ? device : undefined;
+}
+
+/** The volumes that keep their data on a node, by their names there. */
+export function localVolumesOf(project: MountedProject, stackName: string): Map<string, Use[]> {
+  const nameOf = ({ mount: { type, source } }: Use): string => {
+    if (type !== 'volume' || !source) return '';
+    const { name = `${stackName}_${source}`, driver, driver_opts = {} } = project.volumes?.[source] ?? {};
+    return isLocalVolume(driver, driver_opts) && !name.includes('{{') ? name : '';
+  };
+  return groupBy(usesOf(project).filter(nameOf), nameOf);
+}
+
+/** FNV-1a. Stored names contain it, so it must not change. */
+export function hashOf(text: string): string {
+  let hash = 0x811c9dc5;
+  for (const byte of new TextEncoder().encode(text)) hash = Math.imul(hash ^ byte, 0x01000193);
+  return (hash >>> 0).toString(16).padStart(8, '0');
+}
+
+/** The longest name of a config. */
+const maxNameLength = 64;
+
+/** The name of the volume or config for a relative path, such as `shop_data-db-5f0e12ab`. */
+export function nameFor(stackName: string, relative: string): string {
+  const words = relative.replace(/[^a-zA-Z0-9.]+/g, '-').replace(/^[.-]+/, '') || 'project';
+  const hash = hashOf(relative);
+  const start = `${stackName}_`.slice(0, maxNameLength - hash.length);
+  const room = maxNameLength - start.length - hash.length - 1;
+  return `${start}${room > 0 ? `${words.slice(-room)}-` : ''}${hash}`;
+}

@@ -1,0 +1,53 @@
+/** The request and response of POST /swarm/volumes/host-paths: what the nodes have of a compose project's data. */
+import type { VolumeCopy } from '../objects/volume.ts';
+
+export interface HostPathsRequest {
+  /** Compose's name of the project. */
+  readonly Project: string;
+  /** Absolute paths. */
+  readonly Paths: readonly string[];
+  /** The beginnings of the names of volumes. */
+  readonly Volumes: readonly string[];
+}
+
+export const maxHostPaths = 2_000;
+
+/** The label of a volume that stands for a path of its host. Its value is that path. */
+export const hostPathLabel = 'shoal.host-path';
+
+/** `empty`: a directory without data. `file`: everything but a directory. */
+export type PathKind = 'missing' | 'empty' | 'directory' | 'file';
+
+export interface PathState {
+  readonly Kind: PathKind;
+  /** Equal when two processes see the same file on the same machine. Absent where that can't be known. */
+  readonly Identity?: string;
+}
+
+/** A container that `docker compose` has created. */
+export interface ComposeContainer {
+  readonly Name: string;
+  readonly Service: string;
+  /** The project's directory. */
+  readonly Directory: string;
+  readonly IsRunning: boolean;
+  /** Where it mounts anonymous volumes that may hold data. */
+  readonly AnonymousVolumes: readonly string[];
+}
+
+export interface HostReport {
+  /** A path that could not be examined is left out. */
+  readonly Paths: Readonly<Record<string, PathState>>;
+  /** Why paths are left out; completes "node NAME …". */
+  readonly Problem?: string;
+  /** The values of `hostPathLabel`, by the volume's name. */
+  readonly VolumePaths: Readonly<Record<string, string>>;
+  readonly Containers: readonly ComposeContainer[];
+}
+
+/** An element of the response. A node that was not asked or did not answer has only a problem and volumes. */
+export interface NodeReport extends HostReport {
+  readonly NodeID: string;
+  /** As the node last reported them. */
+  readonly Volumes: readonly VolumeCopy[];
+}

@@ -1,0 +1,229 @@
+/** Bind mounts of Compose projects on real engines. The hosts share their files, except for one directory of each. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import fs from 'node:fs';
+import { dirname, join } from 'node:path';
+import { promisify } from 'node:util';
+import { composeProgram as compose } from '../../cli/compose/plugin.ts';
+import { shoalCompose } from '../../cli/compose/project-folder.ts';
+import { formCluster, nodesSeenBy } from '../cluster.ts';
+import { Lab, type LabHost, labMissing, repositoryRoot, waitFor } from '../lab.ts';
+import { idle, nodeNamed, runInContainer, waitForRunning } from '../requests.ts';
+
+const run = promisify(execFile);
+
+type Files = Record<string, string | readonly [content: string, mode: number]>;
+
+describe('lab: mounts of Compose projects', () => {
+  let lab: Lab;
+  let h1: LabHost;
+  let h2: LabHost;
+  /** The client and both hosts see the same files here. */
+  let shared: string;
+  /** The client and each host have files of their own here. */
+  let own: string;
+
+  const service = (volumes: string[], more = {}) => ({
+    image: idle[0],
+    command: idle.slice(1),
+    network_mode: 'none',
+    volumes,
+    ...more,
+  });
+
+  /** Returns the directory, whose last part is the project's name. */
+  function project(directory: string, services: object, files: Files = {}, volumes = {}): string {
+    for (const [name, file] of Object.entries({
+      ...files,
+      'compose.yaml': JSON.stringify({ services, volumes }),
+    })) {
+      const [content, mode] = typeof file === 'string' ? [file, 0o644] : file;
+      fs.mkdirSync(dirname(join(directory, name)), { recursive: true });
+      fs.writeFileSync(join(directory, name), content, { mode });
+    }
+    return directory;
+  }
+
+  const shoalIn = (directory: string, ...words: string[]) => shoalCompose(h1.shoalSocket, directory, words);
+  async function up(directory: string): Promise<string> {
+    const { status, stdout, stderr } = await shoalIn(directory, 'up', '--detach', '--no-resolve-image');
+    assert.equal(status, 0, stderr);
+    return stderr + stdout;
+  }
+  const down = (name: string) => shoalIn(own, '--project-name', name, 'down');
+  async function refusal(directory: string): Promise<string> {
+    const { status, stderr } = await shoalIn(directory, 'up', '--dry-run', '--no-resolve-image');
+    assert.equal(status, 1, stderr);
+    return stderr;
+  }
+
+  /** Runs the first command that a refusal names. */
+  async function follow(message: string): Promise<void> {
+    // The hosts of the lab have no ssh server.
+    const script = `ssh() { ${lab.scriptPath} exec "$1" env DOCKER_HOST=unix://${h2.dockerSocket} sh -c "$2"; }; shoal() { ${process.execPath} ${repositoryRoot}/dist/cli/shoal.js "$@"; }; ${/`(.+?)`/.exec(message)![1]}`;
+    await run('sh', ['-c', script], { env: { ...lab.environment, SHOAL_HOST: `unix://${h1.shoalSocket}` } });
+  }
+
+  /** The name of the node and the output of the script in each task. */
+  async function inTasks(name: string, script: string, replicas = 1): Promise<string[]> {
+    const nodes = await nodesSeenBy(h1);
+    const outputs = (await waitForRunning(h1, name, replicas)).map(async ({ NodeID, Status }) => {
+      const node = nodes.find(({ ID }) => ID === NodeID)!.Description.Hostname;
+      const host = node === 'h1' ? h1 : h2;
+      return `${node} ${(await runInContainer(host, Status.ContainerStatus!.ContainerID, 'sh', '-c', script)).trim()}`;
+    });
+    return Promise.all(outputs);
+  }
+  const inTask = async (name: string, script: string) => (await inTasks(name, script))[0]!.slice(3);
+
+  before(async function () {
+    if (labMissing() || !fs.existsSync(compose)) return this.skip();
+    lab = await Lab.up(2, 'shoal-mounts');
+    [h1, h2] = [lab.host(1), lab.host(2)];
+    [shared, own] = [`/var/lib/${lab.name}/shared`, `/var/lib/${lab.name}/own`];
+    fs.mkdirSync(own);
+    for (const host of lab.hosts) await host.exec('mount', '-t', 'tmpfs', 'own', own);
+    await formCluster(lab, 1);
+  });
+
+  after(() => lab?.down());
+
+  it('sends files and small read-only directories along, with their modes and without the image’s files', async () => {
+    const volumes = [
+      './run $$1.sh:/run.sh',
+      './conf:/etc/conf:ro',
+      './other.conf:/etc/conf/a.conf',
+      './bin:/usr:ro',
+    ];
+    const directory = project(
+      `${own}/files`,
+      { web: service(volumes) },
+      {
+        'run $1.sh': ['#!/bin/sh\necho "$0" {{.Node}}\n', 0o755],
+        'conf/a.conf': 'hidden',
+        'conf/empty': '',
+        'conf/deep/key': ['\0key', 0o600],
+        'other.conf': 'other',
+        'bin/tool': 'tool',
+      },
+    );
+    fs.mkdirSync(join(directory, 'conf/sites'));
+    await up(directory);
+    const script = `/run.sh; cat /etc/conf/a.conf; echo; cd /etc/conf; stat -c '%n %a %s' empty deep/key; ls -d sites; ls /usr; touch new 2>/dev/null || echo read-only`;
+    assert.deepEqual((await inTask('files_web', script)).split('\n'), [
+      '/run.sh {{.Node}}',
+      'other',
+      'empty 644 0',
+      'deep/key 600 4',
+      'sites',
+      'tool',
+      'read-only',
+    ]);
+    for (const name of ['other.conf', 'conf']) fs.rmSync(join(directory, name), { recursive: true });
+    assert.equal(
+      (await refusal(directory)).match(/was sent along by the last deploy, but is missing/g)?.length,
+      2,
+    );
+  });
+
+  it('makes one volume of a missing directory for all its services, and finds it from another directory', async () => {
+    const services = {
+      app: service(['./data:/data'], { deploy: { replicas: 2 } }),
+      logs: service(['./data/logs:/logs']),
+    };
+    assert.match(
+      await up(project(`${own}/fresh`, services)),
+      /\.\/data is missing or empty .* becomes volume/,
+    );
+    const [writer = ''] = await inTasks('fresh_logs', 'echo line | tee /logs/today');
+    assert.deepEqual(await inTasks('fresh_app', 'cat /data/logs/today', 2), [writer, writer]);
+    assert.match(await up(project(`${own}/elsewhere/fresh`, services)), /Nothing to change/);
+  });
+
+  it('stops for data on the client, and starts with it after the import that it names', async () => {
+    const services = { app: service(['./app.db:/app.db', './up:/up', './up/new:/new']) };
+    const directory = project(`${own}/imported`, services, {
+      'app.db': 'SQLite format 3\0',
+      'up/photo': 'photo',
+    });
+    const lines = (await refusal(directory)).split('\n').filter((line) => line.includes('holds data'));
+    assert.equal(lines.length, 2);
+    for (const line of lines) await follow(line);
+    await up(directory);
+    const script =
+      'echo more >> /app.db; echo new > /new/file; head -c 6 /app.db; cat /up/photo /up/new/file';
+    assert.equal(await inTask('imported_app', script), 'SQLitephotonew');
+    assert.match(await up(project(`${own}/elsewhere/imported`, services)), /Nothing to change/);
+  });
+
+  it('uses what docker compose has left on a node, also after down and from another directory', async () => {
+    const services = {
+      db: service(['./data:/data', './app.db:/app.db', '/cache']),
+      queue: service(['jobs:/jobs'], { deploy: { replicas: 2 } }),
+    };
+    const write = (directory: string) => project(directory, services, {}, { jobs: {} });
+    const there = `${own}/on-h2/left`;
+    await h2.exec(
+      'sh',
+      '-c',
+      `mkdir -p ${there} && cp ${write(`${shared}/left`)}/compose.yaml ${there}; touch ${there}/app.db`,
+    );
+    const composeOnH2 = (...words: string[]) =>
+      h2.exec(
+        'env',
+        '-C',
+        there,
+        `DOCKER_HOST=unix://${h2.dockerSocket}`,
+        compose,
+
+        ...words,
+      );
+    await composeOnH2('up', '--detach', '--scale', 'queue=1');
+    await composeOnH2('exec', '-T', 'db', 'sh', '-c', 'echo rows | tee /data/rows /cache/rows > /app.db');
+    await composeOnH2('exec', '-T', 'queue', 'sh', '-c', 'echo job > /jobs/1');
+    const directory = write(`${own}/left`);
+    assert.match(await refusal(directory), /docker compose still runs this project on node h2/);
+    await composeOnH2('stop');
+    await follow(await refusal(directory));
+    await up(directory);
+    const check = async () => {
+      assert.deepEqual(await inTasks('left_db', 'cat /data/rows /app.db /cache/rows'), [
+        'h2 rows\nrows\nrows',
+      ]);
+      assert.deepEqual(await inTasks('left_queue', 'cat /jobs/1', 2), ['h2 job', 'h2 job']);
+    };
+    await check();
+    await composeOnH2('down');
+    assert.match(await up(directory), /Nothing to change/);
+    await down('left');
+    await up(write(`${own}/elsewhere/left`));
+    await check();
+  });
+
+  it('runs a service where its absolute path is, or creates the path, and waits for that node', async () => {
+    await h2.exec('sh', '-c', `mkdir ${own}/media && echo film > ${own}/media/film`);
+    const directory = project(`${own}/paths`, {
+      player: service([`${own}/media:/media`, '/etc/hostname:/host:ro']),
+      writer: service([`${own}/new/state:/state`]),
+      reader: service([`${own}/new:/new:ro`]),
+    });
+    await up(directory);
+    assert.deepEqual(await inTasks('paths_player', 'cat /media/film'), ['h2 film']);
+    const written = await inTasks('paths_writer', 'echo saved | tee /state/file');
+    assert.deepEqual(await inTasks('paths_reader', 'cat /new/state/file'), written);
+
+    await h2.killShoald();
+    await waitFor('h2 to be down', 60_000, async () => (await nodeNamed(h1, 'h2')).Status.State === 'down');
+    assert.doesNotMatch(
+      (await shoalIn(directory, 'up', '--dry-run', '--no-resolve-image')).stdout,
+      /^(create|update)/m,
+    );
+    await h1.shoal('stack', 'rm', 'paths');
+    assert.match(
+      (await shoalIn(directory, 'up', '--dry-run', '--no-resolve-image')).stderr,
+      /player: stays on node h2/,
+    );
+    const other = project(`${own}/other`, { app: service(['./data:/data']) });
+    assert.match(await refusal(other), /\.\/data may hold data on a node: node h2 is down/);
+  });
+});

@@ -1,0 +1,42 @@
+import assert from 'node:assert/strict';
+import type { NodeReport } from '../../../../proto/volumes/host-paths.ts';
+import { TestVolumes } from '../extensions/volumes/test-volumes.ts';
+import type { TestApi } from '../host.ts';
+import { succeeds, TwoStacks } from './two-stacks.ts';
+
+describe('access: paths of hosts', () => {
+  const path = '/swarm/volumes/host-paths';
+  const body = { Project: 'shop', Paths: ['/srv/data'], Volumes: ['shop_', 'bank_'] };
+  let stacks: TwoStacks;
+  let cluster: TestVolumes;
+  let asked: string[];
+  beforeEach(async () => {
+    stacks = await TwoStacks.start();
+    cluster = new TestVolumes(stacks.local);
+    for (const stack of ['shop', 'bank']) cluster.record(`${stack}_data`, 'h1', stack);
+    asked = cluster.answerMeasure(() => undefined);
+  });
+  afterEach(() => stacks.close());
+
+  async function reportOn(client: TestApi, node: string): Promise<NodeReport> {
+    const { json } = await succeeds(client.post(path, body));
+    return json.find(({ NodeID }: NodeReport) => NodeID === cluster.node(node).ID);
+  }
+
+  it('asks no node for a user without the grant bind-mounts, and shows no volumes of other stacks', async () => {
+    const { Problem, Volumes } = await reportOn(await stacks.user({ Stacks: ['shop'] }), 'h1');
+    assert.match(Problem!, /--grant-add bind-mounts/);
+    assert.deepEqual([asked, Volumes.map(({ Name }) => Name)], [[], ['shop_data']]);
+  });
+
+  it('says why a node gave no answer', async () => {
+    const user = await stacks.user({ Stacks: ['shop'], Grants: ['bind-mounts'] });
+    cluster.markDown('h2');
+    for (const [node, problem] of Object.entries({ m1: /stock engine/, h1: /did not answer/, h2: /is down/ }))
+      assert.match((await reportOn(user, node)).Problem!, problem);
+  });
+
+  it('rejects relative paths', async () => {
+    assert.equal((await stacks.local.post(path, { ...body, Paths: ['data'] })).status, 400);
+  });
+});
