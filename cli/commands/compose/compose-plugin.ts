@@ -2,7 +2,12 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
-import { type Project, withoutEscapes } from '../../../proto/compose/project/project.ts';
+import {
+  mapValues,
+  type Project,
+  type ProjectMount,
+  withoutEscapes,
+} from '../../../proto/compose/project/project.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { readTextFile } from '../../client/text-files.ts';
 import { printNote } from '../../output/output.ts';
@@ -33,7 +38,25 @@ export class ComposePlugin {
   project(services: readonly string[] = []): Project {
     const { project, warnings } = this.#config(this.#projectFlags(), ['--', ...services], this.#input);
     for (const warning of warnings) printNote(warning);
-    return project;
+    return this.#withCreateHostPath(project);
+  }
+
+  /** Compose 2 leaves `create_host_path` out when it is false, and later versions when it is true. */
+  #withCreateHostPath(project: Project): Project {
+    const isOpen = ({ bind }: ProjectMount) => bind !== undefined && bind.create_host_path === undefined;
+    if (!Object.values(project.services).some(({ volumes }) => volumes?.some(isOpen))) return project;
+    // The short form always creates the path.
+    const probe = JSON.stringify({ services: { probe: { image: 'probe', volumes: ['/probe:/probe'] } } });
+    const { services } = this.#config(['--file=-', '--project-name=probe'], [], probe).project;
+    const create_host_path = services.probe?.volumes?.some(isOpen) === true;
+    const completed = (mount: ProjectMount) =>
+      isOpen(mount) ? { ...mount, bind: { ...mount.bind, create_host_path } } : mount;
+    return {
+      ...project,
+      services: mapValues(project.services, (service) =>
+        service.volumes ? { ...service, volumes: service.volumes.map(completed) } : service,
+      ),
+    };
   }
 
   /** As `project`, but it shows which paths are relative. */

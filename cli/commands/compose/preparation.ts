@@ -11,6 +11,7 @@ import { printWarnings } from '../service/service-edit.ts';
 import { readFile } from '../stack/compose-files.ts';
 import { getVolume } from '../volume/volume-requests.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
+import { resolveMounts } from './mounts/resolve-mounts.ts';
 import { fetchStack, hasExited, type StackState } from './stack-state.ts';
 
 export interface PreparationFlags {
@@ -47,8 +48,11 @@ export async function prepareStack(
   const stackName = chosen.name;
   const before = await fetchStack(context, stackName);
   const deployed = await deployedServices(context, before);
-  const project = chosen;
-  refuseBindMounts(plugin.withPathsAsWritten(named));
+  const { project, notes } = await resolveMounts(context, chosen, {
+    stackName,
+    directory,
+    unresolved: plugin.withPathsAsWritten(named),
+  });
   const data = [project.secrets, project.configs].flatMap((section) => Object.values(section ?? {}));
   const variables = data.flatMap(({ environment }) => environment ?? []);
   // Loaded on demand, like the compiler of the stack commands.
@@ -60,7 +64,7 @@ export async function prepareStack(
   const environment = plugin.variables(directory, variables);
   const compiled = compileProject({ project, allServices, deployed, environment, readFile });
   await checkExternalVolumes(context, project, compiled.services);
-  printWarnings(compiled.warnings);
+  printWarnings([...compiled.warnings, ...notes]);
 
   const selected = Object.keys(project.services);
   const isNamed = (name: string) => named.length === 0 || named.includes(name);
@@ -172,17 +176,4 @@ async function checkExternalVolumes(
     );
   }
   if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));
-}
-
-/** The data of such a mount is on one machine, and a task on another node would start without it. */
-function refuseBindMounts({ services }: Project): void {
-  const refusals = Object.entries(services).flatMap(([name, { volumes = [] }]) =>
-    volumes
-      .filter((mount) => mount.type === 'bind' && !(mount.source?.startsWith('/') && 'read_only' in mount))
-      .map(
-        ({ source }) =>
-          `services.${name}.volumes: ${source} is a relative or writable path of one machine: use a named volume or a config`,
-      ),
-  );
-  if (refusals.length > 0) throw new ShoalError('not-supported', refusals.join('\n'));
 }

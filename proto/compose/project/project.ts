@@ -74,6 +74,7 @@ export interface ProjectMount {
   readonly type: string;
   readonly source?: string;
   readonly target: string;
+  readonly bind?: { readonly create_host_path?: boolean };
 }
 
 export interface ProjectAttachment extends Section {

@@ -176,7 +176,7 @@ describe('shoal compose', function () {
   it('removes with down -v only the volumes that Compose would remove, and only when confirmed', async () => {
     project = new ProjectFolder('data', {
       'compose.yaml': {
-        services: { db: { image: 'db', volumes: ['own:/a', 'theirs:/b', '/anonymous'] } },
+        services: { db: { image: 'db', volumes: ['own:/a', 'theirs:/b', '/anonymous', './files:/c'] } },
         volumes: { own: {}, theirs: { external: true, name: 'data_theirs' } },
       },
     });
@@ -193,7 +193,7 @@ describe('shoal compose', function () {
       await names('/swarm/volumes', 'data'),
       all.filter((name) => !/own|anonymous/.test(name)),
     );
-    assert.equal(all.length, 3);
+    assert.equal(all.length, 4);
   });
 
   it('finds Compose as a plugin of the docker CLI, or says how to install it', async () => {
