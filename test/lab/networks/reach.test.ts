@@ -210,9 +210,9 @@ describe('lab: how services are reached', () => {
       return namesIn(answer!).length > 0;
     });
     const onSwitch = (script: string) => lab.script(...outside, 'sh', '-c', script);
-    await onSwitch(
-      `sysctl -w net.ipv4.conf.br0.route_localnet=1; ip route replace table local 127.0.0.1/32 via ${third.address} src 10.77.0.1`,
-    );
+    // Without these settings the neighbour itself would drop the answers from 127.0.0.1.
+    await onSwitch('sysctl -w net.ipv4.conf.br0.route_localnet=1 net.ipv4.conf.br0.accept_local=1');
+    await onSwitch(`ip route replace table local 127.0.0.1/32 via ${third.address} src 10.77.0.1`);
     const [own, foreign, second] = await Promise.all([
       answering(third.name, ['127.0.0.1', '127.0.0.2', '::1', third.address, ipv6Of(3)]),
       answering('sw', ['127.0.0.1', third.address, ipv6Of(3), first.address, ipv6Of(1)]),
