@@ -173,7 +173,11 @@ function findCompose(): readonly string[] {
 
 /** Each line once. Without a terminal, Compose writes its warnings as `time="…" level=warning msg="…"`. */
 function messagesOf(stderr: string): string[] {
-  const lines = stderr.split('\n').filter(Boolean);
+  // Errors about a file of variables end with a part of its text, which may be a password.
+  const lines = stderr
+    .replace(/(unterminated quoted value|in variable name) .*/s, '$1')
+    .split('\n')
+    .filter(Boolean);
   const messageOf = (line: string) =>
     /^time=\S+ level=\w+ msg="(.*)"$/.exec(line)?.[1]?.replace(/\\(["\\])/g, '$1');
   return [...new Set(lines.map((line) => messageOf(line) ?? line))];

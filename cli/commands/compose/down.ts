@@ -4,10 +4,10 @@ import type { Command } from 'commander';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
 import type { ListedVolume, RemoveResponse } from '../../../proto/api/volumes.ts';
 import { anonymousVolumePrefix, isAnonymous, type Project } from '../../../proto/compose/project/project.ts';
-import { stackLabel } from '../../../proto/objects/objects.ts';
+import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
-import { type Context, filterQuery, forEach } from '../../client/command-context.ts';
+import { type Context, forEach } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import type { ListedTask } from '../../output/task-table.ts';
 import { naturalOrder } from '../../output/value-text.ts';
@@ -15,9 +15,9 @@ import { sizeText } from '../../output/volume-text.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { stackPath } from '../stack/deploy.ts';
-import { getVolumes, volumePath } from '../volume/volume-requests.ts';
+import { findVolume, getVolumes, volumePath } from '../volume/volume-requests.ts';
 import { ComposePlugin, givenName, type ProjectFlags } from './compose-plugin.ts';
-import { fetchStack, type ServiceState, type StackState, servicesNamed } from './stack-state.ts';
+import { fetchStack, hasExited, type ServiceState, type StackState, servicesNamed } from './stack-state.ts';
 
 interface DownFlags {
   readonly volumes?: boolean;
@@ -78,56 +78,78 @@ async function down(
   await removeServices(context, stack, removed, names);
   await forEach(
     volumes.map(({ Name }) => Name),
-    async (volume) => {
-      print(`Removing volume ${volume}`);
-      printWarnings((await context.client().delete<RemoveResponse>(volumePath(volume))).Warnings);
-    },
+    (name) => removeVolume(context, volumes.find(({ Name }) => Name === name)!),
   );
+}
+
+/** A volume without a record has no ID, and its node is that of its only copy. */
+type FoundVolume = Omit<ListedVolume, 'State'>;
+
+async function removeVolume(context: Context, { ID, Name, NodeID }: FoundVolume): Promise<void> {
+  print(`Removing volume ${Name}`);
+  // The cluster removes only volumes that it records.
+  if (ID === '') await context.client().post(`${volumePath(Name)}/assign`, { Node: NodeID });
+  printWarnings((await context.client().delete<RemoveResponse>(volumePath(Name))).Warnings);
 }
 
 /**
  * Those that Compose would remove. A volume that stands for a directory of the project is not among them, because
- * Compose never removes a directory.
+ * Compose never removes a directory. Prints which volumes are kept.
  */
 async function volumesToRemove(
   context: Context,
   project: Project,
   names: readonly string[],
   removed: readonly ServiceState[],
-): Promise<ListedVolume[]> {
+): Promise<FoundVolume[]> {
   const mounts = Object.entries(project.services)
     .filter(([name]) => names.length === 0 || names.includes(name))
     .flatMap(([name, { volumes = [] }]) => volumes.map((mount) => ({ name, mount })));
-  const isOfProject = ({ Name }: ListedVolume) =>
-    mounts.some(({ name, mount }) => {
-      if (isAnonymous(mount))
-        return Name.replace(/\d+$/, '') === anonymousVolumePrefix(project.name, name, mount);
-      const declared = mount.type === 'volume' ? project.volumes?.[mount.source ?? ''] : undefined;
-      return declared?.name === Name && !declared.external;
+  const prefixes = mounts
+    .filter(({ mount }) => isAnonymous(mount))
+    .map(({ name, mount }) => anonymousVolumePrefix(project.name, name, mount));
+  const declared = Object.entries(project.volumes ?? {})
+    .filter(([key, { external }]) => !external && mounts.some(({ mount }) => mount.source === key))
+    .map(([key, { name = key }]) => name);
+  const recorded = (await getVolumes(context.client(), { size: 'true' })).filter(
+    ({ ID, Name }) => ID !== '' && !isSlotPin(Name),
+  );
+  const others = declared.filter((name) => !recorded.some(({ Name }) => Name === name));
+  const all = [
+    ...recorded,
+    ...(await Promise.all(others.map((name) => findUnrecorded(context, name)))).flat(),
+  ];
+  return all
+    .sort((a, b) => naturalOrder(a.Name, b.Name))
+    .filter(({ Name, Stack, Users }) => {
+      const isOwn = declared.includes(Name) || prefixes.includes(Name.replace(/\d+$/, ''));
+      const isUsed = Users.some(({ ServiceID }) => !removed.some(({ service }) => service.ID === ServiceID));
+      if (isOwn && isUsed) printNote(`Volume ${Name} is kept, because another service mounts it.`);
+      if (!isOwn && !isUsed && Stack === project.name && names.length === 0) {
+        printNote(
+          `Volume ${Name} is kept, because the project does not declare it. To remove it, run: shoal volume rm ${Name}`,
+        );
+      }
+      return isOwn && !isUsed;
     });
-  const isUnused = ({ Users }: ListedVolume) =>
-    Users.every(({ ServiceID }) => removed.some(({ service }) => service.ID === ServiceID));
-  const all = await getVolumes(context.client(), { size: 'true' });
-  const chosen = all.filter((volume) => isOfProject(volume) && isUnused(volume));
-  for (const volume of all) {
-    if (
-      chosen.includes(volume) ||
-      !(isOfProject(volume) || (volume.Stack === project.name && names.length === 0))
-    )
-      continue;
-    const why = isUnused(volume)
-      ? `the project does not declare it as a volume of its own. To remove it, run: shoal volume rm ${volume.Name}`
-      : 'another service mounts it';
-    printNote(`Volume ${volume.Name} is kept, because ${why}`);
-  }
-  return chosen.sort((a, b) => naturalOrder(a.Name, b.Name));
 }
 
-function volumeText(volume: ListedVolume): string {
-  return `${volume.Name} (on ${volume.Node || 'several nodes'}, size ${sizeText(volume)})`;
+/** The volume of several replicas has no record. Empty unless exactly one node has it. */
+async function findUnrecorded(context: Context, name: string): Promise<FoundVolume[]> {
+  const volume = await findVolume(context.client(), name, { size: true });
+  const [copy, ...more] = volume?.Copies ?? [];
+  if (more.length > 0)
+    printNote(
+      `Volume ${name} is kept, because several nodes have it. Run \`docker volume rm ${name}\` on each.`,
+    );
+  return volume && copy && more.length === 0 ? [{ ...volume, ...copy }] : [];
 }
 
-async function confirm(volumes: readonly ListedVolume[], { yes }: DownFlags): Promise<void> {
+function volumeText(volume: FoundVolume): string {
+  return `${volume.Name} (on ${volume.Node}, size ${sizeText(volume)})`;
+}
+
+async function confirm(volumes: readonly FoundVolume[], { yes }: DownFlags): Promise<void> {
   printNote('These volumes will be removed with their data. Their backups are kept.');
   for (const volume of volumes) printNote(`  ${volumeText(volume)}`);
   if (yes) return;
@@ -151,6 +173,8 @@ async function removeServices(
   names: readonly string[],
 ): Promise<void> {
   const client = context.client();
+  // No filter finds the tasks of a service once it is removed.
+  const tasks = await liveTasks(context, stack.name, removed);
   const kept = stack.services.filter((one) => !removed.includes(one));
   if (kept.length === 0 && names.length === 0) {
     const done = await client.delete<DeployAnswer>(stackPath(stack.name)).catch((error: unknown) => {
@@ -169,8 +193,32 @@ async function removeServices(
       );
     }
   }
-  const filters = filterQuery([`label=${stackLabel}=${stack.name}`]);
-  const isLeft = (task: ListedTask) => removed.some(({ service }) => service.ID === task.ServiceID);
-  while ((await client.get<ListedTask[]>('/tasks', { filters })).some(isLeft))
-    await delay(context.clock, pollMs);
+  for (const { ID } of tasks) {
+    while (await isStopping(context, ID)) await delay(context.clock, pollMs);
+  }
+}
+
+/** The tasks of these services that may have a container. A node that is down never reports their end. */
+async function liveTasks(context: Context, name: string, of: readonly ServiceState[]): Promise<ListedTask[]> {
+  const { services, nodes } = await fetchStack(context, name);
+  return services
+    .filter(({ service }) => of.some((one) => one.service.ID === service.ID))
+    .flatMap(({ tasks }) => tasks)
+    .filter(
+      (task) =>
+        !hasExited(task) && nodes.some(({ ID, Status }) => ID === task.NodeID && Status.State !== 'down'),
+    );
+}
+
+function isStopping(context: Context, taskId: string): Promise<boolean> {
+  return context
+    .client()
+    .get<ListedTask>(`/tasks/${taskId}`)
+    .then(
+      (task) => !hasExited(task),
+      (error: unknown) => {
+        if (isShoalError(error, 'not-found')) return false;
+        throw error;
+      },
+    );
 }

@@ -3,13 +3,13 @@ import type { CompiledStack } from '../../../proto/compose/compose.ts';
 import { type Project, serviceName } from '../../../proto/compose/project/project.ts';
 import { type DeployedService, specsToDeploy } from '../../../proto/compose/project/redeploy.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
-import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { printNote } from '../../output/output.ts';
 import { UsageError } from '../../usage-error.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { readFile } from '../stack/compose-files.ts';
-import { getVolume } from '../volume/volume-requests.ts';
+import { findVolume } from '../volume/volume-requests.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { resolveMounts } from './mounts/resolve-mounts.ts';
 import { fetchStack, hasExited, type StackState } from './stack-state.ts';
@@ -161,16 +161,12 @@ async function checkExternalVolumes(
   project: Project,
   specs: readonly ServiceSpec[],
 ): Promise<void> {
-  const find = (name: string) =>
-    getVolume(context.client(), name).catch((error: unknown) => {
-      if (!isShoalError(error, 'not-found')) throw error;
-    });
   const refusals: string[] = [];
   for (const [key, { external, name = key }] of Object.entries(project.volumes ?? {})) {
     const isMounted = specs.some((spec) =>
       spec.TaskTemplate.ContainerSpec.Mounts?.some(({ Source }) => Source === name),
     );
-    if (!external || !isMounted || (await find(name))) continue;
+    if (!external || !isMounted || (await findVolume(context.client(), name))) continue;
     refusals.push(
       `volumes.${key}: no node has the external volume ${name}: copy its data with \`shoal volume import\`, or start without data with \`shoal volume assign ${name} NODE --empty\``,
     );

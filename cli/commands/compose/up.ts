@@ -180,7 +180,7 @@ async function waitUntil(
   }
 }
 
-/** Shows the logs from the deploy on, until all containers have exited. */
+/** Shows the logs from the deploy on, until the containers whose logs are shown have exited. */
 async function follow(
   context: Context,
   waiting: Waiting,
@@ -195,7 +195,8 @@ async function follow(
     const isOver = ({ services }: StackState) =>
       services.every(
         ({ name, progress }) =>
-          !selected.includes(name) || progress.slots.every(({ task }) => hasExited(task)),
+          !(attached.length > 0 ? attached : selected).includes(name) ||
+          progress.slots.every(({ task }) => hasExited(task)),
       );
     // One more round after the end gives the last lines time to arrive.
     for (let rounds = 0; rounds < 2 && !signal.aborted; await delay(context.clock, stableMs)) {

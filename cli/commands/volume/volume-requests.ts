@@ -12,6 +12,14 @@ export function getVolume(client: ApiClient, name: string, { size = false } = {}
   return client.get<InspectedVolume>(volumePath(name), { size: String(size) }).catch(explainOlderDaemon);
 }
 
+/** As getVolume; undefined when the cluster has no record of the name and no node has such a volume. */
+export function findVolume(client: ApiClient, name: string, { size = false } = {}) {
+  return getVolume(client, name, { size }).catch((error: unknown) => {
+    if (isShoalError(error, 'not-found')) return undefined;
+    throw error;
+  });
+}
+
 export function getVolumes(client: ApiClient, query: Record<string, string | undefined> = {}) {
   return client.get<ListedVolume[]>('/swarm/volumes', query).catch(explainOlderDaemon);
 }

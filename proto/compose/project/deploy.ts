@@ -19,6 +19,7 @@ export function deployOf(translation: Translation, name: string, service: Projec
   const restart = restartOf(service);
   const mode = modeOf(translation, name, service, isAwaited, restart.condition);
   const isJob = mode.endsWith('-job');
+  const condition = (isAwaited || isJob) && restart.condition === 'any' ? 'on-failure' : restart.condition;
   return {
     ...deploy,
     mode,
@@ -26,9 +27,8 @@ export function deployOf(translation: Translation, name: string, service: Projec
     labels: { ...deploy.labels, ...dependencyLabel(translation, name, service), [projectServiceLabel]: name },
     placement: placementOf(translation, name, service),
     resources: resourcesOf(service),
-    restart_policy:
-      (isAwaited || isJob) && restart.condition === 'any' ? { ...restart, condition: 'on-failure' } : restart,
-    update_config: isJob ? undefined : (deploy.update_config ?? updateOf(restart.condition)),
+    restart_policy: { ...restart, condition },
+    update_config: isJob ? undefined : (deploy.update_config ?? updateOf(condition)),
   };
 }
 

@@ -9,7 +9,7 @@ import type { ListedTask } from '../../../cli/output/task-table.ts';
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { TestDaemon } from '../clusters/daemon.ts';
-import { composeFolder, composeProgram, needsCompose } from './plugin.ts';
+import { composeFolder, composeProgram, dockerFolder, needsCompose } from './plugin.ts';
 import { ProjectFolder, shoalCompose } from './project-folder.ts';
 
 describe('shoal compose', function () {
@@ -194,6 +194,15 @@ describe('shoal compose', function () {
       all.filter((name) => !/own|anonymous/.test(name)),
     );
     assert.equal(all.length, 4);
+
+    // The cluster has no record of a volume that only several replicas write to.
+    project.write('compose.yaml', {
+      services: { web: { image: 'web', scale: 2, volumes: ['shared:/a'] } },
+      volumes: { shared: {} },
+    });
+    await out('up --wait');
+    assert.match(await out('down -v --yes'), /Removing volume data_shared/);
+    await assert.rejects(client.get('/swarm/volumes/data_shared'), { code: 'not-found' });
   });
 
   it('finds Compose as a plugin of the docker CLI, or says how to install it', async () => {
@@ -203,8 +212,10 @@ describe('shoal compose', function () {
     assert.match(await failure('up', { PATH: project.path }), /needs Docker Compose.*docker-compose-plugin/);
     mkdirSync(join(project.path, 'cli-plugins'));
     symlinkSync(composeProgram, join(project.path, 'cli-plugins/docker-compose'));
-    const env = { PATH: join(composeFolder, '../../../usr/bin'), DOCKER_CONFIG: project.path };
+    const env = { PATH: dockerFolder, DOCKER_CONFIG: project.path };
     assert.match(await failure('up', env), /can't read the project: .*IMAGE is missing a value: set it/);
+    project.write('.env', 'PASSWORD="hunter2\n');
+    assert.match(await failure('up'), /\.env: line \d: unterminated quoted value\n$/);
     assert.match(await failure('up --build'), /--build is not supported: run `docker compose build --push`/);
   });
 });

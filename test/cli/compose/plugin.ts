@@ -3,8 +3,10 @@ import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 
 // This file runs from dist/test/cli/compose.
-export const composeFolder =
-  process.env.SHOAL_COMPOSE_BIN ?? resolve(import.meta.dirname, '../../../../deploy/engine/compose/usr/bin');
+const unpacked = resolve(import.meta.dirname, '../../../../deploy/engine');
+/** It has a docker CLI without plugins. */
+export const dockerFolder = join(unpacked, 'usr/bin');
+export const composeFolder = process.env.SHOAL_COMPOSE_BIN ?? join(unpacked, 'compose/usr/bin');
 export const composeProgram = join(composeFolder, 'docker-compose');
 
 /** Skips the tests of a `describe` on a machine without the plugin. */
