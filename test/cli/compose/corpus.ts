@@ -1,5 +1,5 @@
 /**
- * Plans each public project of the corpus with `shoal compose up --dry-run`, and counts the refusals by cause. It takes
+ * Plans each public project of the corpus as `shoal compose up --dry-run` does, and counts the refusals by cause. It takes
  * some minutes, so translation.test.ts runs it only on request:
  *
  *     SHOAL_COMPOSE_CORPUS=1 npx mocha --exit dist/test/cli/compose/translation.test.js
@@ -12,11 +12,15 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { basename, dirname, extname, join } from 'node:path';
 import { ApiClient } from '../../../cli/client/api-client.ts';
+import { prepareStack } from '../../../cli/commands/compose/preparation.ts';
+import { stackPath } from '../../../cli/commands/stack/deploy.ts';
+import { realClock } from '../../../cli/runtime.ts';
+import { deployBody } from '../../../proto/api/stacks.ts';
 import { clusterName, type Project } from '../../../proto/compose/project/project.ts';
+import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { corpus, whyNoCorpus } from '../../corpus.ts';
 import { TestDaemon } from '../clusters/daemon.ts';
-import { composeProgram } from './plugin.ts';
-import { shoalCompose } from './project-folder.ts';
+import { composeFolder, composeProgram } from './plugin.ts';
 
 /** False when a file is missing outside of `root`, where nothing is written. */
 function supplyFiles(project: Project, root: string): boolean {
@@ -54,6 +58,39 @@ async function supplyExternals(client: ApiClient, project: Project): Promise<str
   return paths;
 }
 
+/** As `shoal compose up --dry-run`, but in this process, which takes half the time. */
+async function refusalOf(
+  client: ApiClient,
+  cwd: string,
+  env: NodeJS.ProcessEnv,
+): Promise<string | undefined> {
+  const own = { cwd: process.cwd(), env: { ...process.env } };
+  process.chdir(cwd);
+  replaceEnvironment({ ...env, PATH: composeFolder });
+  try {
+    const flags = { recreate: true, deps: true, pull: 'policy' } as const;
+    const { before, compiled } = await prepareStack(
+      { client: () => client, clock: realClock },
+      {},
+      [],
+      flags,
+    );
+    await client.post(`${stackPath(before.name)}/plan`, deployBody(compiled, false));
+    return undefined;
+  } catch (error) {
+    if (!isShoalError(error)) throw error;
+    return error.message;
+  } finally {
+    process.chdir(own.cwd);
+    replaceEnvironment(own.env);
+  }
+}
+
+function replaceEnvironment(env: NodeJS.ProcessEnv): void {
+  for (const name of Object.keys(process.env)) delete process.env[name];
+  Object.assign(process.env, env);
+}
+
 /** A line of a refusal without the names of its project. */
 function causeOf(line: string): string {
   return line
@@ -82,17 +119,11 @@ async function planAll(root: string, daemon: TestDaemon): Promise<number> {
       continue;
     }
     const created = await supplyExternals(client, project);
-    const { status, stderr } = await shoalCompose(
-      daemon.socket,
-      cwd,
-      ['up', '--dry-run', '--no-resolve-image'],
-      env,
-    );
+    const refusal = await refusalOf(client, cwd, env);
     for (const path of created) await client.delete(path);
     const needsBuild = Object.values(project.services).some(({ build, image }) => build && !image);
-    count[status === 0 ? 'planned' : needsBuild ? 'builds' : 'refused'] += 1;
-    if (status === 0 || needsBuild) continue;
-    const refusal = stderr.slice(stderr.indexOf('Error: ') + 'Error: '.length).trim();
+    count[refusal === undefined ? 'planned' : needsBuild ? 'builds' : 'refused'] += 1;
+    if (refusal === undefined || needsBuild) continue;
     console.log(`${folder}\n${refusal.replace(/^/gm, '    ')}`);
     const cause = causeOf(refusal.split('\n')[0]!);
     causes.set(cause, (causes.get(cause) ?? 0) + 1);

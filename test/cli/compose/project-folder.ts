@@ -23,19 +23,27 @@ export function shoalCompose(
   });
 }
 
+type Files = Readonly<Record<string, string | object>>;
+
+/** Objects are written as JSON, which is YAML too. */
+export function writeFiles(folder: string, files: Files): void {
+  for (const [file, content] of Object.entries(files)) {
+    mkdirSync(dirname(join(folder, file)), { recursive: true });
+    writeFileSync(join(folder, file), typeof content === 'string' ? content : JSON.stringify(content));
+  }
+}
+
 export class ProjectFolder {
   readonly #root = mkdtempSync(join(tmpdir(), 'shoal-project-'));
   readonly path: string;
 
-  /** Objects among `files` are written as JSON, which is YAML too. */
-  constructor(name: string, files: Readonly<Record<string, string | object>>) {
+  constructor(name: string, files: Files) {
     this.path = join(this.#root, name);
-    for (const [file, content] of Object.entries(files)) this.write(file, content);
+    writeFiles(this.path, files);
   }
 
   write(file: string, content: string | object): void {
-    mkdirSync(dirname(join(this.path, file)), { recursive: true });
-    writeFileSync(join(this.path, file), typeof content === 'string' ? content : JSON.stringify(content));
+    writeFiles(this.path, { [file]: content });
   }
 
   remove(): void {

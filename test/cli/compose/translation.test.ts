@@ -130,6 +130,7 @@ describe('the translation of a Compose project', () => {
       spec('local').EndpointSpec?.Ports?.map(({ PublishedPort }) => PublishedPort),
       [5432, 8000],
     );
+    assert.match(JSON.stringify(spec('local')), /127\.0\.0\.1/);
     assert.deepEqual([spec('host').EndpointSpec, spec('inner').EndpointSpec], [undefined, undefined]);
     assert.deepEqual(
       [task('host').Networks, task('sealed').Networks],

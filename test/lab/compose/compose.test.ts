@@ -1,0 +1,141 @@
+/** Five projects behave under `shoal compose up` on three hosts as they do under `docker compose up` on one. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { existsSync, mkdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { composeProgram } from '../../cli/compose/plugin.ts';
+import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
+import { formCluster } from '../cluster.ts';
+import { realImage } from '../images/real-images.ts';
+import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { type LabProject, projects } from './projects.ts';
+
+type Compose = (...words: string[]) => Promise<string>;
+type Name = keyof typeof projects;
+const names = Object.keys(projects) as Name[];
+
+describe('lab: shoal compose beside docker compose', () => {
+  let lab: Lab;
+  const withCompose = new Map<Name, unknown>();
+  const withShoal = new Map<Name, Promise<unknown>>();
+  const folderOf = (side: 'compose' | 'client', name = '') => join('/var/lib', lab.name, side, name);
+  const flagsOf = (name: Name) => projects[name].flags ?? [];
+
+  function docker(name: Name): Compose {
+    const options = {
+      cwd: folderOf('compose', name),
+      env: { DOCKER_HOST: `unix://${lab.host(1).dockerSocket}` },
+    };
+    return async (...words) => {
+      const running = promisify(execFile)(composeProgram, [...flagsOf(name), ...words], options);
+      running.child.stdin?.end();
+      return (await running).stdout;
+    };
+  }
+
+  function shoal(name: Name): Compose {
+    return async (...words) => {
+      // The images are in no registry.
+      const all = [...flagsOf(name), ...words, ...(words[0] === 'up' ? ['--no-resolve-image'] : [])];
+      const { status, stdout, stderr } = await shoalCompose(
+        lab.host(1).shoalSocket,
+        folderOf('client', name),
+        all,
+      );
+      assert.equal(status, 0, `${all.join(' ')}: ${stdout}\n${stderr}`);
+      return stdout;
+    };
+  }
+
+  /** From where the port of a host answers. */
+  async function exposureOf(host: LabHost, port: string): Promise<string> {
+    const connects = (from: string, address: string, place: string) =>
+      lab.script('exec', from, 'busybox', 'nc', '-w', '1', address, port, '-e', 'true').then(
+        () => [place],
+        () => [],
+      );
+    const places = await Promise.all([
+      connects(host.name, '127.0.0.1', 'loopback'),
+      connects('sw', host.address, 'lan'),
+    ]);
+    return places.flat().join(' ');
+  }
+
+  /** Runs `up` twice, because the second one starts some containers again and must leave the others alone. */
+  async function observe(compose: Compose, { probes, ports = {} }: LabProject, hosts: readonly LabHost[]) {
+    const states = async () =>
+      (await compose('ps', '-a', '--format', '{{.Service}} {{.State}} {{.ExitCode}}')).split('\n').sort();
+    const running = async () => (await compose('ps', '--status', 'running', '-q')).split('\n').sort();
+    const up = async () => {
+      await compose('up', '-d');
+      await waitFor(
+        'short programs to exit',
+        30_000,
+        async () => !(await states()).some((line) => /^(once|crash) (?!exited)/.test(line)),
+      );
+      return running();
+    };
+    assert.deepEqual(await up(), await up());
+    const outputs = await Promise.all(
+      probes.map(([service, script]) => compose('exec', '-T', service, 'sh', '-c', script)),
+    );
+    for (const [at, [, , output]] of probes.entries()) assert.match(outputs[at]!, output);
+    for (const [port, places] of Object.entries(ports)) {
+      assert.deepEqual(
+        await Promise.all(hosts.map((host) => exposureOf(host, port))),
+        hosts.map(() => places),
+        `port ${port}`,
+      );
+    }
+    return { outputs, states: await states() };
+  }
+
+  before(async function () {
+    if (labMissing() || !existsSync(composeProgram)) return this.skip();
+    lab = await Lab.up(3, 'shoal-compose');
+    for (const image of ['postgres', 'nginx', 'redis'] as const)
+      await lab.script('image', `${image}:lab`, await realImage(image));
+    // The hosts share this machine's disk, but the nodes must not see the client's files.
+    mkdirSync(folderOf('client'));
+    for (const host of lab.hosts) await host.exec('mount', '-t', 'tmpfs', 'client', folderOf('client'));
+    await Promise.all(
+      names.map(async (name) => {
+        for (const side of ['compose', 'client'] as const)
+          writeFiles(folderOf(side, name), projects[name].files);
+        withCompose.set(name, await observe(docker(name), projects[name], [lab.host(1)]));
+        await docker(name)('down', '-v', '--timeout', '0');
+      }),
+    );
+    await formCluster(lab, 1);
+    // Together, because most of the time goes into waiting.
+    for (const name of names) withShoal.set(name, observe(shoal(name), projects[name], lab.hosts));
+    await Promise.allSettled(withShoal.values());
+  });
+
+  after(() => lab?.down());
+
+  for (const name of names) {
+    it(`gives the project ${name} the same environment, files, names, addresses and starts`, async () => {
+      assert.deepEqual(await withShoal.get(name), withCompose.get(name));
+    });
+  }
+
+  it('shows the logs of a container with a terminal, and those of a run in the foreground', async () => {
+    assert.equal(await shoal('parts')('logs', 'terminal'), 'terminal-1  | one\r\nterminal-1  | two\r\n');
+    assert.match(await shoal('queue')('up', 'once'), /_once\nonce-1 {2}\| 3\n$/);
+  });
+
+  it('keeps the data of an anonymous volume in a new container, and removes it with down -v', async () => {
+    const compose = shoal('queue');
+    await compose('up', '--wait', '--force-recreate', 'redis');
+    assert.equal(await compose('exec', 'redis', 'redis-cli', 'get', 'crash'), '2\n');
+    await compose('down', '-v', '--yes');
+    for (const host of lab.hosts) {
+      assert.doesNotMatch(
+        (await host.engine('ps')).stdout + (await host.engine('volume', 'ls')).stdout,
+        /queue/,
+      );
+    }
+  });
+});
