@@ -2,11 +2,7 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { plants } from './planted-bugs.ts';
 import { type RunReport, runSeed } from './run.ts';
-
-/** A planted bug has to be found within this number of seeds. */
-const plantSeeds = 200;
 
 /**
  * For each kind of run: how many seeds are run from 1 on (`fixed`) and from a number that depends on the code
@@ -109,61 +105,4 @@ describe('simulation', () => {
     const [one, other] = [await runSeed({ seed: 3 }), await runSeed({ seed: 4 })];
     assert.notEqual(one.hash, other.hash);
   });
-});
-
-describe('simulation: planted bugs are found', () => {
-  const expected: Readonly<Record<string, readonly string[]>> = {
-    'ack-before-flush': [
-      'log-equal',
-      'store-equal',
-      'acknowledged-kept',
-      'manager-goes-on',
-      'converges',
-      'settles-after-load',
-      'one-leader-a-term',
-    ],
-    'vote-twice': ['one-leader-a-term', 'log-equal', 'manager-goes-on', 'acknowledged-kept'],
-    'forget-slot': ['one-task-a-slot'],
-    'address-twice': ['one-holder-an-address'],
-    'own-address-twice': ['one-holder-an-address'],
-    'hasty-successor': ['never-two'],
-    'wordless-scheduler': ['reason-told'],
-    'stale-read': ['linearizable', 'acknowledged-kept'],
-    'lost-remove': ['converges', 'one-container-a-task'],
-    'no-way-back': ['comes-back'],
-    'job-again': ['completed-once', 'jobs-at-a-time'],
-    'eager-jobs': ['jobs-at-a-time'],
-    'endless-retries': ['retried-as-asked'],
-    'lost-run': ['schedule-kept'],
-    'overlapping-runs': ['runs-apart'],
-    'too-many-tasks': ['scale-bounds'],
-    'hasty-scaling': ['scale-steady'],
-    'late-tick': ['places-in-time', 'settles-after-load', 'everyone-answers', 'reason-told'],
-    'late-heartbeat': ['places-in-time', 'settles-after-load', 'reason-told'],
-    'idle-after-slow-start': ['places-in-time', 'settles-after-load', 'reason-told'],
-    'latest-time': ['places-in-time', 'settles-after-load', 'reason-told'],
-    'too-many-tasks-to-count': ['places-in-time', 'settles-after-load', 'reason-told'],
-    'volume-failover': ['current-data'],
-    'kept-marker': ['current-data'],
-    'unseen-writer': ['one-writer'],
-  };
-
-  it('every plant has its expected invariants', () => {
-    assert.deepEqual(Object.keys(plants).sort(), Object.keys(expected).sort());
-  });
-
-  for (const [name, plant] of Object.entries(plants)) {
-    it(`${name}: ${plant.what}`, async () => {
-      for (let seed = 1; seed <= plantSeeds; seed += 1) {
-        const { violation } = await runSeed({ seed, plant });
-        if (violation === undefined) continue;
-        assert.ok(
-          expected[name]?.includes(violation.invariant),
-          `seed ${seed}: ${violation.invariant}: ${violation.what}`,
-        );
-        return;
-      }
-      assert.fail(`${plantSeeds} seeds did not catch it`);
-    });
-  }
 });

@@ -6,7 +6,8 @@ import { labFiles, otherLabSeconds } from './lab-files.ts';
 import { nameOf } from './selection.ts';
 
 const seconds: Readonly<Record<string, number>> = {
-  'simulation/simulation': 180,
+  'simulation/simulation': 150,
+  'simulation/planted-bugs': 30,
   'cli/clusters/clocks': 120,
   'conformance/compose/stack-deploy': 120,
   'conformance/docker-cli/flags/service-flags': 90,
