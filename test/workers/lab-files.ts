@@ -65,6 +65,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/upgrade/feature-version': { seconds: 94 },
   'lab/upgrade/rolling-upgrade': { seconds: 150 },
   'lab/volumes/ownership': { seconds: 145 },
+  'lab/volumes/compose-mounts': { seconds: 50 },
   'lab/volumes/backups': { seconds: 75 },
   'lab/volumes/total-loss': { seconds: 75 },
   'lab/volumes/moves': { seconds: 120 },
