@@ -44,6 +44,8 @@ export class AgentIdentity {
   #sealedUnder: string | undefined;
   /** The identity on disk while a self-issued certificate is in use, which other managers don't have yet. */
   #stored: NodeIdentity | undefined;
+  /** Whether `#stored` was not valid yet when it arrived. Renewing it again would not help. */
+  #isStoredEarly = false;
   /** False after a manager has rejected the certificate, until there is a new one. */
   #isAccepted = true;
   /** The managers' last error in response to a re-enrolment. */
@@ -142,16 +144,24 @@ export class AgentIdentity {
     return this.#enqueue(() => this.#store(identity, unlockKey));
   }
 
-  async #store(identity: NodeIdentity, unlockKey = this.#sealedUnder): Promise<HeldIdentity> {
+  /** `own`: a self-issued certificate that is used until `identity` is needed. */
+  async #store(
+    identity: NodeIdentity,
+    unlockKey = this.#sealedUnder,
+    own?: NodeIdentity,
+  ): Promise<HeldIdentity> {
     const certificate = this.#calls.verifyIdentity(identity);
     refuseExpired(certificate, this.#options.clock.now());
     // A worker must start without an unlock key.
     const sealedUnder = certificate.role === 'manager' ? unlockKey : undefined;
     await this.#files.write(identity, sealedUnder);
     this.#sealedUnder = sealedUnder;
-    this.#stored = undefined;
+    this.#stored = own && identity;
+    this.#isStoredEarly = own !== undefined;
     this.#isAccepted = true;
-    return this.#setCurrent({ identity, certificate });
+    return this.#setCurrent(
+      own ? { identity: own, certificate: this.#calls.verifyIdentity(own) } : { identity, certificate },
+    );
   }
 
   #setCurrent(current: HeldIdentity): HeldIdentity {
@@ -182,11 +192,12 @@ export class AgentIdentity {
           if (isShoalError(error, 'unauthenticated')) return this.#reEnrol(request);
           throw error;
         });
-    const renewed = await this.#validNow(received);
-    // Keeps roots that were replaced during the call.
-    return this.#enqueue(() =>
-      this.#store({ ...renewed, rootsPem: this.#requireCurrent().identity.rootsPem }),
-    );
+    const own = await this.#ownIfEarly(received);
+    return this.#enqueue(() => {
+      // Keeps roots that were replaced during the call.
+      const { rootsPem } = this.#requireCurrent().identity;
+      return this.#store({ ...received, rootsPem }, this.#sealedUnder, own && { ...own, rootsPem });
+    });
   }
 
   /**
@@ -199,19 +210,19 @@ export class AgentIdentity {
   }
 
   /**
-   * The certificate that a manager uses after it received `renewed`. When its clock is behind the issuer's,
-   * `renewed` is not valid yet by this clock, and no connection to or from this manager would work; so it
-   * issues one to itself.
+   * When a manager's clock is behind the issuer's, `renewed` is not valid yet by this clock, and no connection to or
+   * from this manager would work. So it issues one to itself, which never goes to the disk: the cluster's record
+   * lacks it, and the node could not re-enrol with it.
    */
-  async #validNow(renewed: NodeIdentity): Promise<NodeIdentity> {
+  async #ownIfEarly(renewed: NodeIdentity): Promise<NodeIdentity | undefined> {
     const { role, notBeforeMs } = this.#calls.verifyIdentity(renewed);
     const { clock, log, issueToSelf } = this.#options;
-    if (role !== 'manager' || notBeforeMs <= clock.now() || !issueToSelf) return renewed;
+    if (role !== 'manager' || notBeforeMs <= clock.now() || !issueToSelf) return undefined;
     log.warn(
       { begins: new Date(notBeforeMs).toISOString() },
       "this manager's clock is behind the clock of the manager that issued its certificate: set the correct time on both (timedatectl)",
     );
-    return (await issueToSelf()) ?? renewed;
+    return issueToSelf();
   }
 
   /**
@@ -233,10 +244,16 @@ export class AgentIdentity {
     if (!own) return mayIssueLater;
     await this.#enqueue(async () => {
       this.#stored ??= this.#requireCurrent().identity;
+      this.#isStoredEarly = false;
       this.#setCurrent({ identity: own, certificate: this.#calls.verifyIdentity(own) });
     });
     log.warn({}, "this manager's certificate is not valid at this time; it issued itself a new one");
     return false;
+  }
+
+  /** Whether a self-issued certificate is in use only until the managers issue one. */
+  #awaitsRenewal(): boolean {
+    return this.#stored !== undefined && !this.#isStoredEarly;
   }
 
   /** Uses the certificate on disk again if it is valid at this time. Returns whether it is. */
@@ -295,7 +312,7 @@ export class AgentIdentity {
       renew: () => this.renew(),
       onFailure: (error) => this.#onRenewalFailed(error),
       mustIssueToSelf: () => this.#mustIssueToSelf(),
-      isSelfIssued: () => this.#stored !== undefined,
+      isSelfIssued: () => this.#awaitsRenewal(),
       isRejected: () => !this.#isAccepted,
     });
     this.#schedule.start();
@@ -335,7 +352,11 @@ export class AgentIdentity {
   async #replaceRoots(rootsPem: string): Promise<void> {
     const current = this.#requireCurrent();
     if (rootsPem === current.identity.rootsPem) return;
-    if (this.#stored || !leadsToRoots(current.identity.certificatePem, rootsPem)) {
+    const held = [current.identity, this.#stored ?? current.identity];
+    if (
+      this.#awaitsRenewal() ||
+      !held.every(({ certificatePem }) => leadsToRoots(certificatePem, rootsPem))
+    ) {
       this.#options.log.warn(
         {},
         'the managers sent a root that did not issue this certificate: renewing it first',
@@ -344,6 +365,7 @@ export class AgentIdentity {
       return;
     }
     await this.#files.writeRoots(rootsPem);
+    this.#stored &&= { ...this.#stored, rootsPem };
     this.#current = { ...current, identity: { ...current.identity, rootsPem } };
     for (const listener of [...this.#listeners]) listener(this.#current);
   }

@@ -100,12 +100,18 @@ describe('the certificate of a node whose clock is changed', () => {
 
   it('a manager whose clock is behind issues itself a certificate when it receives one that is not valid yet', async () => {
     await files.write(issued('manager', clock.now(), 'known'));
+    let requests = 0;
     await load('manager', {
-      requestCertificate: async () => issued('manager', wall.now() + 2 * hourMs, 'early'),
+      async requestCertificate() {
+        requests += 1;
+        return issued('manager', wall.now() + 2 * hourMs, 'early');
+      },
     });
     await identity.renew();
     assert.equal(name(), 'own');
-    assert.equal((await files.read())?.identity.keyPem, 'own');
+    assert.equal((await files.read())?.identity.keyPem, 'early', 'only that one is in the cluster’s record');
+    await clock.run(60_000);
+    assert.equal(requests, 1, 'another certificate would be just as early');
   });
 
   it('a worker that was rejected because its clock was ahead is notified when the clock is right', async () => {
