@@ -8,9 +8,10 @@
  * - with the image present, the registry has a limited time for the start of its response;
  * - a registry that has responded with HTTP 429 gets no requests with these credentials for a while.
  */
+
+import { registryOf } from '../../proto/images/references.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, type Log, untilAborted } from '../../proto/runtime/runtime.ts';
-import { registryOf } from '../../proto/syntax/image-registry.ts';
 import type { PullOccasion, PullResult } from './engine.ts';
 import {
   fallbackWarning,

@@ -1,5 +1,5 @@
 /** Interprets the engine's reason for a failed pull, and words it for users. Pure. */
-import { dockerHub, fullImageName, registryOf } from '../../proto/syntax/image-registry.ts';
+import { dockerHub, fullImageName, registryOf } from '../../proto/images/references.ts';
 
 /** What an engine knows of an image that it has. */
 export interface PresentImage {

@@ -6,13 +6,13 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import {
   dockerHub,
   paddedRegistryAuth,
   registryOf,
   registryOfLoginKey,
-} from '../../proto/syntax/image-registry.ts';
+} from '../../proto/images/references.ts';
+import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 
 /** A helper may wait for a keychain or for the user. */
 const helperTimeoutMs = 60_000;

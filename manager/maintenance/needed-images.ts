@@ -1,5 +1,5 @@
 /** Which images services need, now or for a rollback. Pure. */
-import { fullImageName } from '../../proto/syntax/image-registry.ts';
+import { fullImageName } from '../../proto/images/references.ts';
 
 /**
  * A test of whether an engine's name for an image (its id, a name with a tag, or one with a digest) is meant by one of

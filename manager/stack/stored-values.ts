@@ -1,8 +1,9 @@
 /** Compares what a compose file says with what is stored, and keeps the stored values that a deploy does not change. */
+
+import { fullImageName } from '../../proto/images/references.ts';
 import { isPinnedFrom } from '../../proto/images/resolution.ts';
 import type { NetworkSpec, Service, ServiceSpec } from '../../proto/objects/objects.ts';
 import { sameValue } from '../../proto/objects/spec-normalization.ts';
-import { fullImageName } from '../../proto/syntax/image-registry.ts';
 
 /**
  * Keeps values that a deploy does not change: the digest to which the file's image was resolved, with its platforms, the

@@ -1,5 +1,6 @@
 /** Compiles a service of a compose file to the spec that `docker stack deploy` would create. */
 
+import { stackImageLabel } from '../images/resolution.ts';
 import { asId } from '../objects/ids.ts';
 import type {
   ContainerSpec,
@@ -21,11 +22,6 @@ import { privilegeLabels } from './privileges.ts';
 import { type ComposeService, ignoredServiceKeys } from './schema.ts';
 import { present, type Scope, some } from './scope.ts';
 import type { Path } from './yaml-tree.ts';
-
-/** Docker's label with the image in the stack's file. */
-const imageLabel = 'com.docker.stack.image';
-
-type IgnoredKey = (typeof ignoredServiceKeys)[number];
 
 const engineNetworks = new Set(['host', 'none', 'bridge', 'default']);
 
@@ -56,7 +52,7 @@ export function serviceSpecOf(scope: Scope, key: string, service: ComposeService
       ...dependencyLabel(scope, path, service),
       ...privilegeLabels(scope, path, service),
       ...endpoint.labels,
-      [imageLabel]: service.image ?? '',
+      [stackImageLabel]: service.image ?? '',
     }),
     TaskTemplate: task,
     Mode: modeOf(scope, deployPath, deploy),

@@ -5,7 +5,7 @@
  */
 import type { Platform, ServiceSpec } from '../objects/objects.ts';
 import { isShoalError, messageOf } from '../runtime/errors.ts';
-import { fullImageName } from '../syntax/image-registry.ts';
+import { fullImageName } from './references.ts';
 
 /** Docker's label with the image as the stack's file names it. */
 export const stackImageLabel = 'com.docker.stack.image';

@@ -1,7 +1,7 @@
 /** Inspects and pulls the images of a Docker Engine. image-puller.ts decides when an image is pulled. */
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
+import { paddedRegistryAuth } from '../../../proto/images/references.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
-import { paddedRegistryAuth } from '../../../proto/syntax/image-registry.ts';
 import type { ImageStore } from '../image-puller.ts';
 import type { PresentImage } from '../pull-failures.ts';
 import { jsonLines } from '../stream-decoder.ts';

@@ -17,6 +17,7 @@ import type { Privileges__Output as WirePrivileges } from '../../../proto/genera
 import type { SecretReference__Output as WireSecretReference } from '../../../proto/generated/docker/swarmkit/v1/SecretReference.ts';
 import type { Task__Output as WireTask } from '../../../proto/generated/docker/swarmkit/v1/Task.ts';
 import type { Duration__Output as WireDuration } from '../../../proto/generated/google/protobuf/Duration.ts';
+import { paddedRegistryAuth } from '../../../proto/images/references.ts';
 import type {
   ContainerSpec,
   Driver,
@@ -25,7 +26,6 @@ import type {
   Mount,
 } from '../../../proto/objects/objects.ts';
 import { parseTmpfsOptions } from '../../../proto/options/tmpfs-options.ts';
-import { paddedRegistryAuth } from '../../../proto/syntax/image-registry.ts';
 
 const nanosPerSecond = 1_000_000_000;
 

@@ -3,6 +3,7 @@
  * so the same rules hold for every route. Functions return the reason of a refusal, or undefined.
  */
 
+import { registryOf } from '../../../proto/images/references.ts';
 import type { Caller } from '../../../proto/objects/access.ts';
 import {
   type Network,
@@ -13,7 +14,6 @@ import {
   type Volume,
 } from '../../../proto/objects/objects.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
-import { registryOf } from '../../../proto/syntax/image-registry.ts';
 import { withoutOldCopySuffix } from '../../../proto/volumes/copy-names.ts';
 import type { Change } from '../change.ts';
 import { networkOfTarget } from '../networks/network-attachment.ts';

@@ -7,13 +7,14 @@
  * constraints, and another notation with the same meaning. Unlike in SwarmKit, neither does a digest that is added to
  * the image's name, if the task's agent has reported that the container has that image.
  */
+
+import { fullImageName } from '../../../proto/images/references.ts';
 import { portAddressesLabel } from '../../../proto/networks/port-addresses.ts';
 import type { RevisionId } from '../../../proto/objects/ids.ts';
 import type { ContainerSpec, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { canonicalServiceSpec, sameValue } from '../../../proto/objects/spec-normalization.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { privilegesOf } from '../../../proto/options/privilege-grants.ts';
-import { fullImageName } from '../../../proto/syntax/image-registry.ts';
 import type { View } from '../view.ts';
 
 type Difference = 'none' | 'placement' | 'container';

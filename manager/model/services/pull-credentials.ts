@@ -3,8 +3,9 @@
  * the service's present credentials if they are for the same registry. Credentials don't make a task dirty
  * (dirty-task.ts).
  */
+
+import { registryOf } from '../../../proto/images/references.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
-import { registryOf } from '../../../proto/syntax/image-registry.ts';
 
 /**
  * `spec`, a present or earlier one of `service`, with the present credentials, unless they are for another

@@ -23,9 +23,9 @@ import {
   checkServiceShape,
 } from '../../../manager/api/validation/spec-validation.ts';
 import { type CompiledStack, compileCompose } from '../../../proto/compose/compose.ts';
+import { fullImageName } from '../../../proto/images/references.ts';
 import { canonicalServiceSpec } from '../../../proto/objects/spec-normalization.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
-import { fullImageName } from '../../../proto/syntax/image-registry.ts';
 import type { Json } from '../docker-cli/case.ts';
 import { RecordingEngine } from '../docker-cli/recording-engine.ts';
 import { type Deployment, outside } from './generator/deployment.ts';

@@ -1,3 +1,5 @@
+/** Reads the names of images and of their registries as Docker does. Pure. */
+
 /** Docker Hub's address, as `docker login` uses it. */
 export const dockerHub = 'https://index.docker.io/v1/';
 const hostsOfDockerHub = ['docker.io', 'index.docker.io'];

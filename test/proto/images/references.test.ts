@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { fullImageName } from '../../../proto/syntax/image-registry.ts';
+import { fullImageName } from '../../../proto/images/references.ts';
 
 describe('names of images', () => {
   const cases: [string, string][] = [
