@@ -23,6 +23,8 @@ import { type ComposeService, ignoredServiceKeys } from './schema.ts';
 import { present, type Scope, some } from './scope.ts';
 import type { Path } from './yaml-tree.ts';
 
+type IgnoredKey = (typeof ignoredServiceKeys)[number];
+
 const engineNetworks = new Set(['host', 'none', 'bridge', 'default']);
 
 /** The spec of service `key`. It refers to networks, secrets and configs by name. */
