@@ -81,9 +81,7 @@ export function serviceOf(translation: Translation, name: string, service: Proje
       mapValues(service.ulimits, (limit) =>
         typeof limit === 'object' ? { soft: 0, hard: 0, ...limit } : limit,
       ),
-    volumes: service.volumes?.map((mount) =>
-      isAnonymous(mount) ? { ...mount, source: anonymousVolume(translation.project, name, mount) } : mount,
-    ),
+    volumes: service.volumes?.map((mount) => mountOf(translation.project, name, mount)),
   };
 }
 
@@ -113,6 +111,11 @@ function checkImage(
       [...path, 'build'],
       `images are not built: set image to a name in a registry that the nodes reach, and ${push}`,
     );
+  } else if (image && /[^\w.:@/[\]-]|[:/]$/.test(image)) {
+    translation.refuse(
+      [...path, 'image'],
+      `"${image}" is not the name of an image: write [REGISTRY/]NAME[:TAG], and set the variables that it uses`,
+    );
   } else if (policy === 'never' || policy === 'build') {
     translation.refuse(
       [...path, 'pull_policy'],
@@ -135,6 +138,15 @@ function commandOf(translation: Translation, name: string, { entrypoint, command
     );
   }
   return { entrypoint: command ?? undefined, command: undefined };
+}
+
+function mountOf(project: Project, name: string, mount: ProjectMount): Section {
+  return {
+    ...mount,
+    source: isAnonymous(mount) ? anonymousVolume(project, name, mount) : mount.source,
+    // Compose prints `:z` of a volume under `bind`. Engines label volumes for SELinux by themselves.
+    bind: mount.type === 'bind' ? mount.bind : undefined,
+  };
 }
 
 /** Compose passes an anonymous volume on to the container that replaces another. For tasks, only a name does that. */

@@ -121,6 +121,11 @@ async function planAll(root: string, daemon: TestDaemon): Promise<number> {
     const created = await supplyExternals(client, project);
     const refusal = await refusalOf(client, cwd, env);
     for (const path of created) await client.delete(path);
+    // Compose fails on these paths too, and a simulated node has no disk to put them on.
+    if (refusal?.split('\n').every((line) => line.includes('exists on no node'))) {
+      count.unsupplied += 1;
+      continue;
+    }
     const needsBuild = Object.values(project.services).some(({ build, image }) => build && !image);
     count[refusal === undefined ? 'planned' : needsBuild ? 'builds' : 'refused'] += 1;
     if (refusal === undefined || needsBuild) continue;
@@ -130,7 +135,7 @@ async function planAll(root: string, daemon: TestDaemon): Promise<number> {
   }
   const share = count.planned / (count.planned + count.refused);
   console.log(
-    `\nLeft out: ${count.unread} that Compose rejects, ${count.unsupplied} with files outside of the project.`,
+    `\nLeft out: ${count.unread} that Compose rejects, ${count.unsupplied} that need files outside of the project.`,
   );
   console.log(
     `Planned: ${count.planned}, which is ${(share * 100).toFixed(1)} % of those that need no build. Refused:`,

@@ -139,13 +139,17 @@ describe('the translation of a Compose project', () => {
   });
 
   it('names an anonymous volume, so that its data outlives an update', () => {
-    const { Mounts } = compile({ db: { volumes: ['/var/lib/db'] } }).task('db').ContainerSpec;
+    const { Mounts } = compile(
+      { db: { volumes: ['/var/lib/db', 'logs:/logs:Z'] } },
+      { volumes: { logs: {} } },
+    ).task('db').ContainerSpec;
     assert.equal(Mounts?.[0]?.Source, 'shop_db_var-lib-db_{{.Task.Slot}}');
   });
 
   it('refuses all that it can’t do at once, each with its place', () => {
     const services = {
       built: { image: undefined, build: '.' },
+      blank: { image: 'app:' },
       client: { network_mode: 'service:dns', pid: 'service:dns' },
       dns: { networks: { lan: { ipv4_address: '10.9.0.2' } }, userns_mode: 'host', volumes_from: ['built'] },
       user: { dns: '10.9.0.2', pull_policy: 'never' },
@@ -165,6 +169,7 @@ describe('the translation of a Compose project', () => {
           [
             'networks.default.driver_opts.com.docker.network.bridge.enable_icc',
             'networks.lan.driver',
+            'services.blank.image',
             'services.built.build',
             'services.client.network_mode',
             'services.client.pid',
