@@ -41,18 +41,33 @@ function replicasOf(service: ProjectService): number {
   return service.scale ?? service.deploy?.replicas ?? 1;
 }
 
+const modeFields = {
+  replicated: 'Replicated',
+  global: 'Global',
+  'replicated-job': 'ReplicatedJob',
+  'global-job': 'GlobalJob',
+} as const;
+
 /** A service's mode can't change. One that doesn't restart runs once in either mode, so it keeps the mode that it has. */
 function modeOf(
-  { project, deployed }: Translation,
+  translation: Translation,
   name: string,
   { deploy }: ProjectService,
   isAwaited: boolean,
   condition: string,
 ): string {
-  if (deploy?.mode && deploy.mode !== 'replicated') return deploy.mode;
-  const before = deployed.get(serviceName(project.name, name))?.spec.Mode;
-  const isJob = before?.ReplicatedJob ? isAwaited || condition !== 'any' : isAwaited && !before;
-  return isJob ? 'replicated-job' : 'replicated';
+  const stored = translation.deployed.get(serviceName(translation.project.name, name))?.spec.Mode;
+  const before = Object.entries(modeFields).find(([, field]) => stored?.[field])?.[0];
+  const isJob = before === 'replicated-job' ? isAwaited || condition !== 'any' : isAwaited && !before;
+  const asked = deploy?.mode || 'replicated';
+  const mode = asked === 'replicated' && isJob ? 'replicated-job' : asked;
+  if (before && before !== mode) {
+    translation.refuse(
+      ['services', name],
+      `its mode can't change from ${before} to ${mode}: run \`shoal compose down ${name}\` first`,
+    );
+  }
+  return mode;
 }
 
 const conditions: Readonly<Record<string, string>> = { no: 'none', always: 'any', 'unless-stopped': 'any' };

@@ -151,6 +151,11 @@ describe('shoal compose', function () {
     assert.equal((await compose('-p runs exec -it web.app exit 7')).status, 7);
     assert.match(await failure('-p runs exec migrate echo'), /service migrate is not running/);
     assert.match(await failure('-p runs logs nope'), /stack runs has no service nope/);
+    project.write('compose.yaml', { services: { migrate: { image: 'web', restart: 'always' } } });
+    assert.match(
+      await failure('up -d'),
+      /from replicated-job to replicated: run `shoal compose down migrate`/,
+    );
   });
 
   it('fails instead of waiting for a service that will never start', async () => {
