@@ -29,19 +29,21 @@ export async function fetchStack(context: Context, name: string): Promise<StackS
   const client = context.client();
   const label = `label=${stackLabel}=${name}`;
   const services = await fetchServices(context, [label]);
-  const [all, current, nodes] = await Promise.all([
-    client.get<ListedTask[]>('/tasks', { filters: filterQuery([label]) }),
+  // All states come from this one list, because a task may change between two requests.
+  const all = await client.get<ListedTask[]>('/tasks', { filters: filterQuery([label]) });
+  const [upToDate, nodes] = await Promise.all([
     client.get<ListedTask[]>('/tasks', { filters: filterQuery([label, '_up-to-date=true']) }),
     client.get<ClusterNode[]>('/nodes'),
   ]);
+  const currentIds = new Set(upToDate.map(({ ID }) => ID));
   const stateOf = (service: Service): ServiceState => {
-    const isOwn = (task: ListedTask) => task.ServiceID === service.ID;
-    const tasks = all.filter(isOwn);
+    const tasks = all.filter(({ ServiceID }) => ServiceID === service.ID);
+    const current = tasks.filter(({ ID }) => currentIds.has(ID));
     return {
       name: service.Spec.Labels[projectServiceLabel] ?? service.Spec.Name.slice(name.length + 1),
       service,
       tasks,
-      progress: serviceProgress(service, current.filter(isOwn), tasks, nodes),
+      progress: serviceProgress(service, current, tasks, nodes),
     };
   };
   return { name, services: services.map(stateOf), nodes };
