@@ -7,7 +7,7 @@
 import pLimit from 'p-limit';
 import { taskStateRank } from '../../proto/objects/task-state.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
-import type { Log } from '../../proto/runtime/runtime.ts';
+import type { Log, Timer } from '../../proto/runtime/runtime.ts';
 import { nodeIdLabel, taskIdLabel } from '../engine/container-spec.ts';
 import type { ContainerState, EngineEvent } from '../engine/engine.ts';
 import {
@@ -34,6 +34,8 @@ import type { StoredTask, TaskStore } from './task-store.ts';
 const simultaneousStarts = 40;
 const firstRetryMs = 250;
 const lastRetryMs = 5_000;
+/** The engine completes the requests of a daemon that was killed, and may need this long. */
+const lateContainersMs = 60_000;
 
 export interface WorkerOptions
   extends Omit<TaskControllerOptions, 'networks' | 'payloads' | 'semaphore' | 'volumeGuard'> {
@@ -62,6 +64,7 @@ export class Worker {
   readonly #stopped = new AbortController();
   readonly #isolation: IsolationMonitor;
   readonly #taskListeners = new Set<() => void>();
+  #lateListing: Timer | undefined;
   #onListed: () => void = () => {};
   #containers: Found | undefined;
   /** The last message's revision; undefined until a complete set has arrived. */
@@ -105,6 +108,8 @@ export class Worker {
       if (taskStateRank[status.state] >= taskStateRank.starting) this.#startController(task, status);
       else this.#storedStatuses.set(task.id ?? '', status);
     }
+    if (this.#storedStatuses.size > 0)
+      this.#lateListing = this.#options.clock.after(lateContainersMs, () => this.#listAgain());
     this.#options.engine.watch((event) => this.#onEngineEvent(event), this.#stopped.signal);
     return new Promise((resolve) => {
       this.#onListed = resolve;
@@ -114,6 +119,7 @@ export class Worker {
   /** Stops all task controllers. Containers, networks and files stay as they are. */
   stop(): void {
     this.#stopped.abort();
+    this.#lateListing?.cancel();
     this.networks.stop();
     for (const controller of this.#tasks.values()) controller.abandon();
     this.#isolation.stop();

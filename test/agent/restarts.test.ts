@@ -31,6 +31,19 @@ describe('agent: restarts', () => {
     assert.deepEqual(new Set(node.managers.reports.map(({ status }) => status.state)), new Set(['RUNNING']));
   });
 
+  it('removes a container that the engine creates after its task was removed', async () => {
+    const node = await startNode();
+    const task = wireTask('t1', 'web:1', { desired_state: 'READY' });
+    node.managers.assign(task);
+    await node.untilState('t1', 'READY');
+    await node.restart();
+    node.managers.unassign('t1');
+    await node.until(() => node.engine.states().length === 0);
+    const labels = containerLabels(task, { id: nodeId, hostname: 'host-1', architecture: '', os: '' });
+    await node.clock.runFor(node.engine.create({ name: 'late', labels, image: 'web:1', config: {} }), 1_000);
+    await node.until(() => node.engine.states().length === 0);
+  });
+
   it('removes a container that the engine creates late for the previous daemon', async () => {
     const node = await startNode();
     const task = wireTask('t1', 'web:1', { status: { state: 'PREPARING' }, desired_state: 'SHUTDOWN' });
