@@ -21,6 +21,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'conformance/clients/clients': { seconds: 66, feature: 'Docker’s API, by three clients' },
   'lab/benches/tiny-benches': { seconds: 150 },
   'lab/comparison/comparison': { seconds: 116 },
+  'lab/compose/compose': { seconds: 90 },
   'lab/dashboard/dashboard': { seconds: 45, feature: 'the dashboard' },
   'lab/debian/debian-13': { seconds: 165, needsQuiet: true },
   'lab/debian/doctor-firewalls': { seconds: 152 },

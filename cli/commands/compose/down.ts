@@ -1,4 +1,5 @@
 /** shoal compose down: removes the stack of a project or some of its services, and on request their volumes. */
+
 import { createInterface } from 'node:readline/promises';
 import type { Command } from 'commander';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
@@ -6,18 +7,17 @@ import type { ListedVolume, RemoveResponse } from '../../../proto/api/volumes.ts
 import { anonymousVolumePrefix, isAnonymous, type Project } from '../../../proto/compose/project/project.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
-import { delay } from '../../../proto/runtime/runtime.ts';
 import { type Context, forEach } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
-import type { ListedTask } from '../../output/task-table.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 import { sizeText } from '../../output/volume-text.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { stackPath } from '../stack/deploy.ts';
+import { liveTasks, waitUntilStopped } from '../stack/stopping-tasks.ts';
 import { findVolume, getVolumes, volumePath } from '../volume/volume-requests.ts';
 import { ComposePlugin, givenName, type ProjectFlags } from './compose-plugin.ts';
-import { fetchStack, hasExited, type ServiceState, type StackState, servicesNamed } from './stack-state.ts';
+import { fetchStack, type ServiceState, type StackState, servicesNamed } from './stack-state.ts';
 
 interface DownFlags {
   readonly volumes?: boolean;
@@ -163,8 +163,6 @@ async function confirm(volumes: readonly FoundVolume[], { yes }: DownFlags): Pro
   if (!/^y(es)?$/i.test(answer.trim())) throw new ShoalError('failed-precondition', 'nothing was removed');
 }
 
-const pollMs = 200;
-
 /** Returns when their containers have stopped, as Compose does. */
 async function removeServices(
   context: Context,
@@ -173,8 +171,7 @@ async function removeServices(
   names: readonly string[],
 ): Promise<void> {
   const client = context.client();
-  // No filter finds the tasks of a service once it is removed.
-  const tasks = await liveTasks(context, stack.name, removed);
+  const tasks = await liveTasks(context, stack.name);
   const kept = stack.services.filter((one) => !removed.includes(one));
   if (kept.length === 0 && names.length === 0) {
     const done = await client.delete<DeployAnswer>(stackPath(stack.name)).catch((error: unknown) => {
@@ -193,32 +190,8 @@ async function removeServices(
       );
     }
   }
-  for (const { ID } of tasks) {
-    while (await isStopping(context, ID)) await delay(context.clock, pollMs);
-  }
-}
-
-/** The tasks of these services that may have a container. A node that is down never reports their end. */
-async function liveTasks(context: Context, name: string, of: readonly ServiceState[]): Promise<ListedTask[]> {
-  const { services, nodes } = await fetchStack(context, name);
-  return services
-    .filter(({ service }) => of.some((one) => one.service.ID === service.ID))
-    .flatMap(({ tasks }) => tasks)
-    .filter(
-      (task) =>
-        !hasExited(task) && nodes.some(({ ID, Status }) => ID === task.NodeID && Status.State !== 'down'),
-    );
-}
-
-function isStopping(context: Context, taskId: string): Promise<boolean> {
-  return context
-    .client()
-    .get<ListedTask>(`/tasks/${taskId}`)
-    .then(
-      (task) => !hasExited(task),
-      (error: unknown) => {
-        if (isShoalError(error, 'not-found')) return false;
-        throw error;
-      },
-    );
+  await waitUntilStopped(
+    context,
+    tasks.filter(({ ServiceID }) => removed.some(({ service }) => service.ID === ServiceID)),
+  );
 }

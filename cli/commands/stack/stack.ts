@@ -4,7 +4,6 @@ import { type Command, Option } from 'commander';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
 import { resolveChoices } from '../../../proto/images/resolution.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
-import { delay } from '../../../proto/runtime/runtime.ts';
 import { type Context, collect, forEach, listOptions } from '../../client/command-context.ts';
 import { type Column, type ListOptions, print, printExact, printList } from '../../output/output.ts';
 import { listTasks, type TaskListFlags, taskListOptions } from '../../output/task-table.ts';
@@ -23,6 +22,7 @@ import {
   stackPath,
   waitForStack,
 } from './deploy.ts';
+import { liveTasks, waitUntilStopped } from './stopping-tasks.ts';
 
 interface ListedStack {
   Name: string;
@@ -79,21 +79,12 @@ function addRemove(stack: Command, context: Context): void {
     .option('-d, --detach', 'do not wait for stack removal (default; use --detach=false to wait)')
     .action((names: string[], flags: WaitFlags) =>
       forEach(names, async (name) => {
+        const tasks = flags.detach === false ? await liveTasks(context, name) : [];
         const done = await context.client().delete<DeployAnswer>(stackPath(name));
         for (const { Kind, Name } of done.Removed) print(`Removing ${Kind} ${Name}`);
-        if (flags.detach === false) await waitUntilGone(context, name);
+        await waitUntilStopped(context, tasks);
       }),
     );
-}
-
-const gonePollMs = 200;
-
-/** Waits until no task of a removed stack is left. */
-async function waitUntilGone(context: Context, name: string): Promise<void> {
-  const filters = JSON.stringify({ label: { [`${stackLabel}=${name}`]: true } });
-  while ((await context.client().get<unknown[]>('/tasks', { filters })).length > 0) {
-    await delay(context.clock, gonePollMs);
-  }
 }
 
 const stackColumns: Column<ListedStack>[] = [

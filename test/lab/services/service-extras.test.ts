@@ -126,6 +126,8 @@ describe('lab: reasons, plans, order and history of services', () => {
       assert.match(big, /restarts app_web\.1: from h\d, then waits: no suitable node \(.*memory/);
       assert.deepEqual(await Promise.all(lab.hosts.map(containerFingerprint)), before);
       await host.shoal('stack', 'rm', '--detach=false', 'app');
+      for (const one of lab.hosts)
+        assert.equal((await one.engine('ps', '-q', '--filter', 'name=app_web')).stdout, '');
     });
   });
 

@@ -1,0 +1,38 @@
+/** Waits for the containers of a stack's removed services. */
+import { type ClusterNode, stackLabel } from '../../../proto/objects/objects.ts';
+import { isTerminal } from '../../../proto/objects/task-state.ts';
+import { isShoalError } from '../../../proto/runtime/errors.ts';
+import { delay } from '../../../proto/runtime/runtime.ts';
+import { type Context, filterQuery } from '../../client/command-context.ts';
+import type { ListedTask } from '../../output/task-table.ts';
+
+const pollMs = 200;
+
+/**
+ * The stack's tasks that may have a container. They must be listed before their service is removed, because no filter
+ * finds them afterwards. A node that is down never reports the end of its tasks.
+ */
+export async function liveTasks(context: Context, stack: string): Promise<ListedTask[]> {
+  const client = context.client();
+  const tasks = await client.get<ListedTask[]>('/tasks', {
+    filters: filterQuery([`label=${stackLabel}=${stack}`]),
+  });
+  const nodes = await client.get<ClusterNode[]>('/nodes');
+  const up = new Set(nodes.filter(({ Status }) => Status.State !== 'down').map(({ ID }) => ID as string));
+  return tasks.filter(({ Status, NodeID }) => !isTerminal(Status.State) && up.has(NodeID ?? ''));
+}
+
+export async function waitUntilStopped(context: Context, tasks: readonly ListedTask[]): Promise<void> {
+  for (const { ID } of tasks) {
+    while (await isStopping(context, ID)) await delay(context.clock, pollMs);
+  }
+}
+
+async function isStopping(context: Context, taskId: string): Promise<boolean> {
+  try {
+    return !isTerminal((await context.client().get<ListedTask>(`/tasks/${taskId}`)).Status.State);
+  } catch (error) {
+    if (isShoalError(error, 'not-found')) return false;
+    throw error;
+  }
+}
