@@ -19,7 +19,7 @@ export interface LabFile {
 /** By their path from `test`, without `.test.ts`. Files that are not named take `otherLabSeconds`. */
 export const labFiles: Readonly<Record<string, LabFile>> = {
   'conformance/clients/clients': { seconds: 66, feature: 'Docker’s API, by three clients' },
-  'lab/benches/tiny-benches': { seconds: 150 },
+  'lab/benches/tiny-benches': { seconds: 300 },
   'lab/comparison/comparison': { seconds: 116 },
   'lab/compose/compose': { seconds: 90 },
   'lab/dashboard/dashboard': { seconds: 45, feature: 'the dashboard' },
@@ -49,6 +49,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/networks/encryption': { seconds: 53 },
   'lab/networks/network-sight': { seconds: 41 },
   'lab/networks/overlay-pairs': { seconds: 66 },
+  'lab/networks/reach': { seconds: 55 },
   'lab/nodes/agent-oracle': { seconds: 137 },
   'lab/nodes/clock-ahead': { seconds: 38 },
   'lab/nodes/daemon-restart': { seconds: 39, feature: 'restarts' },
@@ -70,7 +71,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/volumes/backups': { seconds: 75 },
   'lab/volumes/total-loss': { seconds: 75 },
   'lab/volumes/moves': { seconds: 120 },
-  'lab/packages/installations': { seconds: 192 },
+  'lab/packages/installations': { seconds: 330 },
   'lab/services/autoscale': { seconds: 118 },
   'lab/services/moved-tags': { seconds: 60, mostlyWaits: true },
   'lab/services/rollout-load': { seconds: 134, needsQuiet: true },

@@ -7,7 +7,7 @@ import { engineCompliance } from '../../agent/engine/compliance.ts';
 import { waitFor } from '../../agent/wait.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { pushImage, type Registry, registryAddress, startLabRegistry } from '../images/registry.ts';
-import { Lab, type LabHost, labMissing } from '../lab.ts';
+import { Lab, type LabHost, labMissing, newestEngineFolders } from '../lab.ts';
 
 const patienceMs = 20_000;
 const image = 'busybox:lab';
@@ -48,8 +48,9 @@ describe('lab: images in the containerd store', function () {
   let lab: Lab;
 
   before(async function () {
-    if (labMissing()) return this.skip();
-    lab = await Lab.up(1, undefined, { LAB_IMAGE_STORE: 'containerd' });
+    if (labMissing() || !newestEngineFolders) return this.skip();
+    // The installed engine may be too old for this store.
+    lab = await Lab.up(1, undefined, { LAB_IMAGE_STORE: 'containerd', LAB_ENGINE_BIN: newestEngineFolders });
   });
   after(async () => {
     await lab?.down();
