@@ -34,7 +34,7 @@ const allCampaigns = [
   },
   {
     what: 'seeds of services with volumes',
-    fixed: 10,
+    fixed: 15,
     more: 5,
     flag: ' --volumes',
     options: { volumes: true },
@@ -74,10 +74,8 @@ describe('simulation', () => {
         unknown += report.unknown;
       }
       assert.ok(done > 10 * fixed, `only ${done} requests were acknowledged: the runs test too little`);
-      // Only about one run with volumes in three has such a request.
-      const leastShare = 'volumes' in options ? 0.1 : 0.25;
       assert.ok(
-        unknown > fixed * leastShare,
+        unknown > fixed / 4,
         `only ${unknown} requests have an unknown outcome: the faults have no effect`,
       );
     });
