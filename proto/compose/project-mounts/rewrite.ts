@@ -11,14 +11,13 @@ import {
   stickyLabel,
 } from './project.ts';
 import { below, nameFor, normalized, type Source, splitPath, type Use, usesOf } from './sources.ts';
-import { type Choice, type LocalFile, pinConstraint } from './survey.ts';
+import { type Choice, isPrivate, type LocalFile, pinConstraint } from './survey.ts';
 
 export interface Chosen {
   readonly source: Source;
   readonly choice: Choice;
 }
 
-const maxSecretBytes = 500 * 1024;
 /** Configs can't be empty, but a template can yield nothing. */
 const emptyFile = { content: '{{/* an empty file */}}', template_driver: 'golang' };
 
@@ -168,14 +167,13 @@ class Rewrite {
     const inside = (path: string) => (file.name === '' ? path : `${path}/${file.name}`);
     const name = nameFor(this.#stackName, inside(source.relative));
     const key = this.#keyOf(name);
-    // Users with the role `view` can read configs. The owner matters only for such files, and differs between clients.
-    const isPrivate = (file.mode & 0o004) === 0;
-    const kind = isPrivate && file.bytes <= maxSecretBytes ? 'secrets' : 'configs';
+    const kind = isPrivate(file) ? 'secrets' : 'configs';
     this.objects[kind][key] = {
       name,
       ...(file.bytes > 0 ? { file: escaped(inside(source.path)) } : emptyFile),
     };
-    const hasOwner = isPrivate || (file.mode & 0o101) === 0o100;
+    // The owner differs between clients, so it is left out where it doesn't matter.
+    const hasOwner = isPrivate(file) || (file.mode & 0o101) === 0o100;
     const reference = {
       source: key,
       target: escaped(target),

@@ -19,6 +19,11 @@ export interface LocalFile {
   readonly gid: number;
 }
 
+/** Such a file has to become a secret, because users with the role `view` can read configs. */
+export function isPrivate(file: LocalFile): boolean {
+  return (file.mode & 0o004) === 0;
+}
+
 export interface LocalPath extends PathState {
   /** All that is at the path. Absent when configs can't hold it. */
   readonly files?: readonly LocalFile[] | undefined;

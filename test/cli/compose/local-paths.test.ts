@@ -40,4 +40,12 @@ describe('compose: what the client has at a mounted path', () => {
       assert.equal((await at(name)).files, undefined, name);
     assert.equal((await at('inside')).files?.length, 3);
   });
+
+  it('lists no private file that is too large for a secret, because every user can read a config', async () => {
+    write('keys/file', 'x'.repeat(500 * 1024 + 1));
+    fs.chmodSync(join(root, 'keys/file'), 0o644);
+    assert.equal((await at('keys')).files?.length, 2);
+    fs.chmodSync(join(root, 'keys/file'), 0o600);
+    for (const name of ['keys', 'keys/file']) assert.equal((await at(name)).files, undefined, name);
+  });
 });

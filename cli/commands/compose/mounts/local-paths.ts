@@ -3,11 +3,16 @@ import { isUtf8 } from 'node:buffer';
 import type { Stats } from 'node:fs';
 import { lstat, readdir, readFile, realpath, stat } from 'node:fs/promises';
 import { join, sep } from 'node:path';
-import type { LocalFile, LocalPath } from '../../../../proto/compose/project-mounts/survey.ts';
+import {
+  isPrivate,
+  type LocalFile,
+  type LocalPath,
+} from '../../../../proto/compose/project-mounts/survey.ts';
 import { identityOf, pathState } from '../../../../proto/volumes/path-state.ts';
 
 /** The largest config. A directory gets no more, because all files are in one log entry and in the managers' memory. */
 const maxBytes = 1000 * 1024;
+const maxSecretBytes = 500 * 1024;
 /** Each file is a mount of the container. */
 const maxEntries = 100;
 const sqliteHeader = 'SQLite format 3\0';
@@ -40,7 +45,8 @@ class Walk {
     if ((await lstat(path)).isSymbolicLink() && !(await realpath(path)).startsWith(this.#root + sep))
       return false;
     const found = await stat(path);
-    if (this.files.push(fileOf(name, found)) > maxEntries + 1) return false;
+    const file = fileOf(name, found);
+    if (this.files.push(file) > maxEntries + 1) return false;
     if (found.isDirectory()) {
       for (const entry of (await readdir(path)).sort()) {
         if (!(await this.add(name === '' ? entry : `${name}/${entry}`))) return false;
@@ -49,6 +55,7 @@ class Walk {
     }
     this.#bytes += found.size;
     if (!found.isFile() || this.#bytes > maxBytes) return false;
+    if (isPrivate(file) && file.bytes > maxSecretBytes) return false;
     const content = await readFile(path);
     this.isText = content.length > 0 && isUtf8(content) && !content.includes(0);
     return content.toString('latin1', 0, sqliteHeader.length) !== sqliteHeader;
