@@ -148,7 +148,6 @@ function platformsOf(listed: NonNullable<Distribution['Platforms']>): Platform[]
   return [...new Map(platforms.map((one) => [`${one.OS}/${one.Architecture}`, one])).values()];
 }
 
-/** The first sentence is Docker's, which scripts look for. */
 function warningOf(image: string, reason: string, keepsDigest: boolean): string {
   const consequence = keepsDigest
     ? 'Its services keep the digest that they have, so a newer image with this tag is not deployed.'

@@ -1,8 +1,9 @@
 /** Decides which services are tied to which node, so that all of them find the data that they share. */
+
 import { hasCapability } from '../../options/agent-capabilities.ts';
-import { anonymousVolumePrefix } from '../project/project.ts';
+import { anonymousVolumePrefix, hashOf } from '../project/project.ts';
 import { replicasOf, runsAnywhere } from './project.ts';
-import { hashOf, type Use, usesOf } from './sources.ts';
+import { type Use, usesOf } from './sources.ts';
 import {
   allowedHosts,
   deployedMountsOf,

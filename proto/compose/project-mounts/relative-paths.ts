@@ -1,7 +1,9 @@
 /** Decides what takes the place of a relative bind mount: files that are sent along, a volume, or a path of a node. */
+
 import { hostPathLabel, type PathState } from '../../volumes/host-paths.ts';
+import { hashOf } from '../project/project.ts';
 import { runsAnywhere } from './project.ts';
-import { below, hashOf, nameFor, normalized, type Source, splitPath } from './sources.ts';
+import { below, nameFor, normalized, type Source, splitPath } from './sources.ts';
 import {
   asFiles,
   type Decision,

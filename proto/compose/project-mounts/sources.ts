@@ -1,6 +1,8 @@
 /** Lists the paths and local volumes that a project mounts, and names the objects that take the place of paths. */
+
 import { isLocalVolume } from '../../options/volume-mounts.ts';
 import { groupBy } from '../../runtime/grouping.ts';
+import { hashOf } from '../project/project.ts';
 import { type MountedProject, type ProjectMount, unescaped } from './project.ts';
 
 export interface Use {
@@ -126,13 +128,6 @@ export function localVolumesOf(project: MountedProject, stackName: string): Map<
     return isLocalVolume(driver, driver_opts) && !name.includes('{{') ? name : '';
   };
   return groupBy(usesOf(project).filter(nameOf), nameOf);
-}
-
-/** FNV-1a. Stored names contain it, so it must not change. */
-export function hashOf(text: string): string {
-  let hash = 0x811c9dc5;
-  for (const byte of new TextEncoder().encode(text)) hash = Math.imul(hash ^ byte, 0x01000193);
-  return (hash >>> 0).toString(16).padStart(8, '0');
 }
 
 /** The longest name of a config. */

@@ -121,10 +121,10 @@ export function clusterName(name: string, longest = longestName): string {
   return valid.slice(0, Math.max(0, longest - hash.length)) + hash;
 }
 
-/** FNV-1a. It only has to keep the names of one project apart. */
-function hashOf(text: string): string {
+/** FNV-1a. Stored names contain it, so it must not change. */
+export function hashOf(text: string): string {
   let hash = 0x811c9dc5;
-  for (const char of text) hash = Math.imul(hash ^ char.codePointAt(0)!, 0x01000193);
+  for (const byte of new TextEncoder().encode(text)) hash = Math.imul(hash ^ byte, 0x01000193);
   return (hash >>> 0).toString(16).padStart(8, '0');
 }
 

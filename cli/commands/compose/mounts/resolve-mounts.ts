@@ -25,8 +25,6 @@ import { fetchServices } from '../../service/service.ts';
 import { explainOlderDaemon, getVolumes } from '../../volume/volume-requests.ts';
 import { localPath } from './local-paths.ts';
 
-export type { MountedProject };
-
 /** Throws a ShoalError with one line for each mount that can't be used. */
 export async function resolveMounts<Project extends MountedProject>(
   context: Context,
