@@ -42,3 +42,8 @@ export function fullImageName(image: string): string {
   const tag = digest !== undefined || path.at(-1)!.includes(':') ? '' : ':latest';
   return `${[host, ...path].join('/')}${tag}${digest === undefined ? '' : `@${digest}`}`;
 }
+
+/** As the docker CLI stores it: with a tag, and without what Docker Hub's short names leave out. */
+export function familiarName(image: string): string {
+  return fullImageName(image).replace(/^docker\.io\/(library\/(?=[^/]+$))?/, '');
+}

@@ -5,7 +5,7 @@
  */
 import type { Platform, ServiceSpec } from '../objects/objects.ts';
 import { isShoalError, messageOf } from '../runtime/errors.ts';
-import { fullImageName } from './references.ts';
+import { familiarName, fullImageName } from './references.ts';
 
 /** Docker's label with the image as the stack's file names it. */
 export const stackImageLabel = 'com.docker.stack.image';
@@ -130,11 +130,6 @@ function pinned(spec: ServiceSpec, { Descriptor, Platforms }: Distribution): Ser
   };
   const ContainerSpec = { ...TaskTemplate.ContainerSpec, Image };
   return { ...spec, TaskTemplate: { ...TaskTemplate, ContainerSpec, ...placement } };
-}
-
-/** As the docker CLI stores it: with a tag, and without what Docker Hub's short names leave out. */
-function familiarName(image: string): string {
-  return fullImageName(image).replace(/^docker\.io\/(library\/(?=[^/]+$))?/, '');
 }
 
 /** Attestations are listed as `unknown`. As with Docker, `arm` stands for all architectures, because nodes have several names for it. */

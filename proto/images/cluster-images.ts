@@ -1,0 +1,51 @@
+/** The names of images that the cluster keeps, which have a reserved host in place of a registry. Pure. */
+import { familiarName } from './references.ts';
+
+/** The domain `internal` is reserved, so no public registry has this name. */
+export const clusterHost = 'shoal.internal';
+
+const component = '[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*';
+const nameWithTag = new RegExp(`^${component}(?:/${component})*:\\w[\\w.-]{0,127}$`);
+/** Engines allow 255 characters, with the host. */
+const maxRepositoryLength = 200;
+
+export function isDigest(text: unknown): text is string {
+  return typeof text === 'string' && /^sha256:[0-9a-f]{64}$/.test(text);
+}
+
+export function isClusterImage(image: string): boolean {
+  return image.startsWith(`${clusterHost}/`);
+}
+
+/** The digest of an image that the cluster keeps; undefined for other images, and when it names none. */
+export function clusterDigestOf(image: string): string | undefined {
+  const digest = isClusterImage(image) ? image.split('@')[1] : undefined;
+  return isDigest(digest) ? digest : undefined;
+}
+
+/**
+ * The name under which the cluster keeps `image`, with a tag: `shop` is `shop:latest`. A registry's host stays a part of
+ * it, with `-` before the port. Undefined when that is no valid name.
+ */
+export function clusterNameOf(image: string): string | undefined {
+  const [given = ''] = image.split('@');
+  const name = familiarName(given)
+    .replace(`${clusterHost}/`, (host, at) => (at === 0 ? '' : host))
+    .replace(/^[^/]+(?=\/)/, (host) => host.toLowerCase().replace(':', '-'));
+  return name.lastIndexOf(':') <= maxRepositoryLength && nameWithTag.test(name) ? name : undefined;
+}
+
+export function clusterReference(name: string, digest: string): string {
+  return `${clusterHost}/${name}@${digest}`;
+}
+
+/**
+ * The name of a service's image in a node's engine. An engine can't be given a digest under another host than the one
+ * that it was pulled from, so the digest becomes the tag.
+ */
+export function engineImageName(image: string): string {
+  const digest = clusterDigestOf(image);
+  if (digest === undefined) return image;
+  const repository = image.slice(0, image.indexOf('@')).replace(/:[^/]*$/, '');
+  return `${repository}:${digest.slice('sha256:'.length).slice(0, 32)}`;
+}
