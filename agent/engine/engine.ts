@@ -265,6 +265,8 @@ export interface Engine {
    * index. Absent where the engine has no images.
    */
   imageDigests?(imageId: string): Promise<readonly string[]>;
+  /** The paths that an image declares with `VOLUME`; undefined when the engine does not have the image. */
+  imageVolumes(image: string): Promise<readonly string[] | undefined>;
   create(request: ContainerRequest): Promise<{ readonly id: string }>;
   start(containerId: string): Promise<void>;
   /** Sends the stop signal, waits `graceMs`, then kills. Resolves when it has exited. */

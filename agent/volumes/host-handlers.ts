@@ -1,11 +1,11 @@
-/** Measures, marks and removes volumes for the leader, and examines paths of the host. */
+/** Measures, marks and removes volumes for the leader, and examines images and paths of the host. */
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import type { HostRequests } from '../../proto/volumes/requests.ts';
 import type { VolumeContext, VolumeHandlers } from './handler-types.ts';
 import { hostReport } from './host-paths.ts';
 
 export function hostHandlers(context: VolumeContext): VolumeHandlers<keyof HostRequests> {
-  const { volumes } = context;
+  const { volumes, engine } = context;
   return {
     async measure({ names }, { signal }) {
       const sizes = [];
@@ -24,5 +24,9 @@ export function hostHandlers(context: VolumeContext): VolumeHandlers<keyof HostR
     },
     remove: async ({ name }) => ({ existed: await volumes.remove(name) }),
     paths: (request) => hostReport(context, request),
+    async 'image-volumes'({ image, pull }, { signal }) {
+      if (pull) await engine.pull(image, pull.registryAuth, signal);
+      return { paths: await engine.imageVolumes(image) };
+    },
   };
 }

@@ -13,6 +13,7 @@ import {
   matchesConstraints,
   parseConstraints,
 } from '../../proto/options/placement-constraint.ts';
+import { architecture, isPlatform } from '../../proto/options/platforms.ts';
 import { privilegesOf } from '../../proto/options/privilege-grants.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
@@ -107,8 +108,6 @@ function privilegedAgent({ spec }: PlacementRequest): NodeFilter | undefined {
   return withCapability('privileges', 'privileges and devices require a node that runs shoald');
 }
 
-const architectureNames: Record<string, string> = { x86_64: 'amd64', aarch64: 'arm64', armv7l: 'arm' };
-
 function platform({ spec }: PlacementRequest): NodeFilter | undefined {
   const requested = spec.TaskTemplate.Placement?.Platforms ?? [];
   if (requested.length === 0) return undefined;
@@ -123,20 +122,6 @@ function platform({ spec }: PlacementRequest): NodeFilter | undefined {
       ];
     },
   };
-}
-
-/** Empty fields of the requested platform match every value. */
-function isPlatform(requested: Platform, actual: Platform): boolean {
-  const fits = (one: string, other: string) => one === '' || one === other;
-  return (
-    fits(architecture(requested.Architecture), architecture(actual.Architecture)) &&
-    fits((requested.OS ?? '').toLowerCase(), (actual.OS ?? '').toLowerCase())
-  );
-}
-
-function architecture(name: string | undefined): string {
-  const lower = (name ?? '').toLowerCase();
-  return architectureNames[lower] ?? lower;
 }
 
 function describePlatform(one: Platform): string {

@@ -37,6 +37,14 @@ export interface HostRequests {
   };
   /** What the host has of a compose project's data. */
   paths: { request: HostPathsRequest; response: HostReport };
+  /** The paths that an image declares with `VOLUME`; absent when the node lacks the image and is not to pull it. */
+  'image-volumes': {
+    request: {
+      readonly image: string;
+      readonly pull?: { readonly registryAuth?: string | undefined } | undefined;
+    };
+    response: { readonly paths?: readonly string[] | undefined };
+  };
 }
 
 /** Each member is `kind: { request; response; progress? }`. */

@@ -137,6 +137,10 @@ export class DockerEngine implements Engine {
     return this.#puller.ensure(image, registryAuth, signal, occasion);
   }
 
+  imageVolumes(image: string): Promise<readonly string[] | undefined> {
+    return this.#images.volumesOf(image);
+  }
+
   imageDigests(imageId: string): Promise<readonly string[]> {
     return this.#images.digestsOf(imageId);
   }

@@ -9,6 +9,7 @@ import { jsonLines } from '../stream-decoder.ts';
 interface ImageAnswer {
   Id: string;
   RepoDigests?: string[] | null;
+  Config?: { Volumes?: Record<string, unknown> | null } | null;
   /** Only with the containerd image store, from API 1.48 on. */
   Descriptor?: { annotations?: Record<string, string> | null } | null;
 }
@@ -39,6 +40,16 @@ export class DockerImages implements ImageStore {
     const names = (await this.find(imageId))?.digests ?? [];
     const digests = new Set(names.map((name) => name.slice(name.indexOf('@') + 1)));
     return digests.size > 0 ? [...digests] : [imageId];
+  }
+
+  async volumesOf(image: string): Promise<string[] | undefined> {
+    try {
+      const { Config } = await this.#api.get<ImageAnswer>(`/images/${encodeURIComponent(image)}/json`);
+      return Object.keys(Config?.Volumes ?? {});
+    } catch (error) {
+      if (isShoalError(error, 'not-found')) return undefined;
+      throw error;
+    }
   }
 
   async fetch(

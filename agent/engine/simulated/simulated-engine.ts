@@ -89,6 +89,8 @@ export class SimulatedEngine implements Engine {
   /** Tests make the engine fail: see test/agent/engine/controlled-engine.ts. */
   protected crashes = 0;
   protected crashReason: string | undefined;
+  /** The images with a volume that have been pulled. */
+  readonly #stateful = new Set<string>();
   #nextPid = 1000;
   #nextPort = firstEphemeralPort;
 
@@ -156,7 +158,14 @@ export class SimulatedEngine implements Engine {
     signal.throwIfAborted();
     this.#requireRunning();
     if (image.startsWith('missing:')) throw new ShoalError('not-found', `No such image: ${image}`);
+    if (image.startsWith('stateful:')) this.#stateful.add(image);
     return {};
+  }
+
+  async imageVolumes(image: string): Promise<readonly string[] | undefined> {
+    this.#requireRunning();
+    if (this.#stateful.has(image)) return ['/data'];
+    return /^(missing|stateful):/.test(image) ? undefined : [];
   }
 
   async create(request: ContainerRequest): Promise<{ readonly id: string }> {

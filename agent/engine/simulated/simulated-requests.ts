@@ -4,6 +4,7 @@
  *     image `missing:…`              can't be pulled and is not present
  *     image `refused:…`              create is rejected
  *     image `broken:…`               start is rejected
+ *     image `stateful:…`             declares the volume /data, and is present only after a pull
  *     image `fail:exit-<n>`          runs, then exits with <n>
  *     image `job:exit-<n>`           the same, for containers that are meant to end
  *     label `shoal.simulated.exit-after-ms`, `.exit-code`   ends by itself

@@ -4,7 +4,8 @@ import { createInterface } from 'node:readline/promises';
 import type { Command } from 'commander';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
 import type { ListedVolume, RemoveResponse } from '../../../proto/api/volumes.ts';
-import { anonymousVolumePrefix, isAnonymous, type Project } from '../../../proto/compose/project/project.ts';
+import type { Project } from '../../../proto/compose/project/project.ts';
+import { declaredVolumes, volumesToRemove } from '../../../proto/compose/project/removal.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, forEach } from '../../client/command-context.ts';
@@ -68,7 +69,7 @@ async function down(
   const removed = stack.services.filter(
     (one) => isSelected(one) || (known && !Object.hasOwn(known, one.name)),
   );
-  const volumes = project && flags.volumes ? await volumesToRemove(context, project, names, removed) : [];
+  const volumes = project && flags.volumes ? await findVolumes(context, project, names, removed) : [];
   if (flags.dryRun) {
     for (const { service } of removed) print(`remove service ${service.Spec.Name}`);
     for (const volume of volumes) print(`remove volume ${volumeText(volume)}`);
@@ -92,46 +93,27 @@ async function removeVolume(context: Context, { ID, Name, NodeID }: FoundVolume)
   printWarnings((await context.client().delete<RemoveResponse>(volumePath(Name))).Warnings);
 }
 
-/**
- * Those that Compose would remove. A volume that stands for a directory of the project is not among them, because
- * Compose never removes a directory. Prints which volumes are kept.
- */
-async function volumesToRemove(
+/** Prints which volumes are kept. */
+async function findVolumes(
   context: Context,
   project: Project,
   names: readonly string[],
-  removed: readonly ServiceState[],
+  services: readonly ServiceState[],
 ): Promise<FoundVolume[]> {
-  const mounts = Object.entries(project.services)
-    .filter(([name]) => names.length === 0 || names.includes(name))
-    .flatMap(([name, { volumes = [] }]) => volumes.map((mount) => ({ name, mount })));
-  const prefixes = mounts
-    .filter(({ mount }) => isAnonymous(mount))
-    .map(({ name, mount }) => anonymousVolumePrefix(project.name, name, mount));
-  const declared = Object.entries(project.volumes ?? {})
-    .filter(([key, { external }]) => !external && mounts.some(({ mount }) => mount.source === key))
-    .map(([key, { name = key }]) => name);
   const recorded = (await getVolumes(context.client(), { size: 'true' })).filter(
     ({ ID, Name }) => ID !== '' && !isSlotPin(Name),
   );
-  const others = declared.filter((name) => !recorded.some(({ Name }) => Name === name));
+  const others = declaredVolumes(project, names).filter(
+    (name) => !recorded.some(({ Name }) => Name === name),
+  );
   const all = [
     ...recorded,
     ...(await Promise.all(others.map((name) => findUnrecorded(context, name)))).flat(),
-  ];
-  return all
-    .sort((a, b) => naturalOrder(a.Name, b.Name))
-    .filter(({ Name, Stack, Users }) => {
-      const isOwn = declared.includes(Name) || prefixes.includes(Name.replace(/\d+$/, ''));
-      const isUsed = Users.some(({ ServiceID }) => !removed.some(({ service }) => service.ID === ServiceID));
-      if (isOwn && isUsed) printNote(`Volume ${Name} is kept, because another service mounts it.`);
-      if (!isOwn && !isUsed && Stack === project.name && names.length === 0) {
-        printNote(
-          `Volume ${Name} is kept, because the project does not declare it. To remove it, run: shoal volume rm ${Name}`,
-        );
-      }
-      return isOwn && !isUsed;
-    });
+  ].sort((a, b) => naturalOrder(a.Name, b.Name));
+  const removed = new Map(services.map(({ service, name }) => [service.ID, name]));
+  const { volumes, notes } = volumesToRemove({ project, names, removed }, all);
+  for (const note of notes) printNote(note);
+  return volumes;
 }
 
 /** The volume of several replicas has no record. Empty unless exactly one node has it. */

@@ -8,6 +8,7 @@ import { refuseFlags, UsageError } from '../../usage-error.ts';
 import { deployStack, printPlan } from '../stack/deploy.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
 import { type DisplayFlags, displayOptions, printLogs } from './logs.ts';
+import { imageVolumeStep } from './mounts/image-volumes.ts';
 import { type PreparationFlags, prepareStack } from './preparation.ts';
 import { type Goal, readinessOf } from './readiness.ts';
 import { fetchStack, hasExited, type StackState } from './stack-state.ts';
@@ -110,7 +111,8 @@ async function up(
     flags,
   );
   const resolveImage = !flags.resolveImage ? 'never' : pulls ? 'always' : 'changed';
-  const request = { ...flags, prune, resolveImage } as const;
+  const complete = imageVolumeStep(context, before, selected, flags);
+  const request = { ...flags, prune, resolveImage, complete } as const;
   if (flags.dryRun) return printPlan(context, before.name, compiled, request, 'compose up');
   await deployStack(context, before.name, compiled, { ...request, detach: true });
   const interrupt = new AbortController();

@@ -4,7 +4,7 @@ import type { Plan } from '../../../proto/api/services.ts';
 import { type DeployAnswer, deployBody, type ObjectName, servicesFilter } from '../../../proto/api/stacks.ts';
 import type { CompiledStack } from '../../../proto/compose/compose.ts';
 import { imageOf, type ResolveImage, resolveStackImages } from '../../../proto/images/resolution.ts';
-import { type Service, stackLabel } from '../../../proto/objects/objects.ts';
+import { type Service, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
 import type { Context } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';
 import { print, printExact, printNote } from '../../output/output.ts';
@@ -12,7 +12,14 @@ import { printServices } from '../../output/plan-summary.ts';
 import { fetchServices } from '../service/service.ts';
 import { printWarnings, type WaitFlags, waitForConvergence } from '../service/service-edit.ts';
 
+/** Gets the specs with their resolved images, and the registry credentials by the names of services. */
+export type CompleteSpecs = (
+  specs: readonly ServiceSpec[],
+  credentials: Readonly<Record<string, string>>,
+) => Promise<ServiceSpec[]>;
+
 interface RequestFlags {
+  readonly complete?: CompleteSpecs;
   readonly prune?: boolean;
   readonly withRegistryAuth?: boolean;
   /** Default: always. */
@@ -82,7 +89,8 @@ async function requestOf(context: Context, name: string, compiled: CompiledStack
     const header = headersOf(imageOf(spec))['X-Registry-Auth'];
     return header === undefined ? [] : [[spec.Name, header]];
   });
-  const body = deployBody({ ...compiled, services: specs }, prune);
+  const services = (await flags.complete?.(specs, Object.fromEntries(credentials))) ?? specs;
+  const body = deployBody({ ...compiled, services }, prune);
   return flags.withRegistryAuth ? { ...body, Credentials: Object.fromEntries(credentials) } : body;
 }
 

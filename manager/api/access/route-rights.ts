@@ -46,6 +46,8 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'POST /swarm/volumes/:name/import': 'deploy',
   'POST /swarm/volumes/:name/export': 'deploy',
   'POST /swarm/volumes/host-paths': 'deploy',
+  'POST /swarm/volumes/of-images': 'deploy',
+  'POST /swarm/volumes/of-images/pull': 'deploy',
 
   'GET /nodes': 'view',
   'GET /nodes/:id': 'view',
@@ -180,7 +182,7 @@ export function isChange(method: string, path: string): boolean {
   if (/^\/nodes\/[^/]+\/prune-images\/?$/.test(path)) return true;
   // These only change the store, and their records are in their log entries.
   if (/^\/(services|stacks|secrets|configs|nodes|users)\//.test(path)) return false;
-  return !/^\/(exec\/[^/]+\/(start|resize)|containers\/[^/]+\/(resize|wait)|auth|swarm\/volumes\/host-paths)$/.test(
+  return !/^\/(exec\/[^/]+\/(start|resize)|containers\/[^/]+\/(resize|wait)|auth|swarm\/volumes\/(host-paths|of-images))$/.test(
     path,
   );
 }

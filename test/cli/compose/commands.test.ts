@@ -189,7 +189,7 @@ describe('shoal compose', function () {
     await daemon.out('volume', 'assign', 'data_theirs', 'node-1', '--empty');
     await out('up -d');
     const all = await names('/swarm/volumes', 'data');
-    assert.match(await failure('down -v'), /data_db_anonymous_1 \(on node-1.*data_own .*add --yes/s);
+    assert.match(await failure('down -v'), /data_db\.anonymous\.1 \(on node-1.*data_own .*add --yes/s);
     assert.deepEqual(await names('/services', 'data'), ['data_db']);
     await out('down');
     assert.deepEqual(await names('/swarm/volumes', 'data'), all);
@@ -208,6 +208,27 @@ describe('shoal compose', function () {
     await out('up --wait');
     assert.match(await out('down -v --yes'), /Removing volume data_shared/);
     await assert.rejects(client.get('/swarm/volumes/data_shared'), { code: 'not-found' });
+  });
+
+  it('gives a volume that only the image declares a name, pulls for that except in a plan, and removes it with down -v', async () => {
+    const services = {
+      db: { image: 'stateful:1' },
+      db_copy: { image: 'stateful:1' },
+      cache: { image: 'stateful:1', tmpfs: ['/data'] },
+    };
+    project = new ProjectFolder('declared', { 'compose.yaml': { services } });
+    for (const _ of [1, 2])
+      assert.match((await compose('up --dry-run')).stderr, /no node has stateful:1 yet, so the plan lacks/);
+    assert.match((await compose('up -d')).stderr, /db: \/data is a volume of its image.* declared_db.data.N/);
+    const volumes = ['declared_db.data.1', 'declared_db_copy.data.1'];
+    assert.deepEqual(await names('/swarm/volumes', 'declared'), volumes);
+    assert.equal(await out('up -d'), 'Nothing to change.');
+    project.write('compose.yaml', { services: { ...services, db: { ...services.db, volumes: ['/data'] } } });
+    assert.equal(await out('up -d'), 'Nothing to change.');
+    project.write('compose.yaml', { services });
+    await out('down');
+    await out('down -v --yes db');
+    assert.deepEqual(await names('/swarm/volumes', 'declared'), volumes.slice(1));
   });
 
   it('finds Compose as a plugin of the docker CLI, or says how to install it', async () => {

@@ -143,7 +143,7 @@ describe('the translation of a Compose project', () => {
       { db: { volumes: ['/var/lib/db', 'logs:/logs:Z'] } },
       { volumes: { logs: {} } },
     ).task('db').ContainerSpec;
-    assert.equal(Mounts?.[0]?.Source, 'shop_db_var-lib-db_{{.Task.Slot}}');
+    assert.equal(Mounts?.[0]?.Source, 'shop_db.var-lib-db.{{.Task.Slot}}');
   });
 
   it('refuses all that it can’t do at once, each with its place', () => {

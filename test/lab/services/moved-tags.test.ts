@@ -1,8 +1,10 @@
 /** A tag is pushed again and again to a real private registry. Two hosts must run what Docker would run. */
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { composeProgram } from '../../cli/compose/plugin.ts';
+import { shoalCompose, writeFiles } from '../../cli/compose/project-folder.ts';
 import { formCluster, tasksOf } from '../cluster.ts';
 import { type Registry, registryAddress, startLabRegistry } from '../images/registry.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
@@ -187,6 +189,34 @@ describe('lab: a tag that is pushed again', () => {
       });
       await updated;
     });
+  });
+
+  it('runs a Compose project from the registry, and keeps the volume of its image when the tag moves', async function () {
+    if (!existsSync(composeProgram)) return this.skip();
+    const folder = join(registry.users[0]!.dockerConfig, 'notes');
+    const stateful = `${registryAddress}/db:latest`;
+    writeFiles(folder, { 'compose.yaml': { services: { db: { image: stateful, network_mode: 'none' } } } });
+    const compose = async (...words: string[]) => {
+      const env = { DOCKER_CONFIG: process.env.DOCKER_CONFIG };
+      const { status, stdout, stderr } = await shoalCompose(host.shoalSocket, folder, words, env);
+      assert.equal(status, 0, stderr);
+      return stderr + stdout;
+    };
+    const publish = async (version: number) => {
+      await host.engine('commit', '-c', 'VOLUME /data', '-c', `ENV VERSION=${version}`, 'base', stateful);
+      await host.engine('push', stateful);
+      await host.engine('rmi', stateful);
+    };
+    const versions = () =>
+      compose('exec', '-T', 'db', 'sh', '-c', 'echo $VERSION >>/data/seen; cat /data/seen');
+    await publish(1);
+    assert.match(await compose('up', '-d', auth), /becomes volume notes_db\.data\.N/);
+    assert.equal(await versions(), '1\n');
+    await publish(2);
+    assert.match(await compose('up', '-d'), /^db: started\nNothing to change.\n$/);
+    assert.match(await compose('up', '--dry-run', '--pull', 'always', auth), /no node has .*db:latest yet/);
+    assert.doesNotMatch(await compose('up', '-d', '--pull', 'always', auth), /not known/);
+    assert.equal(await versions(), '1\n2\n');
   });
 
   it('warns and keeps the digest when the registry refuses the look-up', async () => {

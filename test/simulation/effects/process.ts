@@ -177,6 +177,7 @@ export function engineOf(process: SimulatedProcess, engine: Engine): Engine {
     },
     describe: () => call(() => engine.describe()),
     pull: (...args) => call(() => engine.pull(...args)),
+    imageVolumes: (...args) => call(() => engine.imageVolumes(...args)),
     create: (request) => call(() => engine.create(request)),
     start: (containerId) => call(() => engine.start(containerId)),
     stop: (containerId, graceMs) => call(() => engine.stop(containerId, graceMs)),

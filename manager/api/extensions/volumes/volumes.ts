@@ -24,6 +24,7 @@ import { type Assignment, assignmentChanges, assignmentResponse } from './assign
 import { backupReportRoutes } from './backup-report.ts';
 import { volumeBackupRoutes } from './backups.ts';
 import { hostPathRoutes } from './host-paths.ts';
+import { imageVolumeRoutes } from './image-volumes.ts';
 import { moveRoutes } from './moves.ts';
 import { removalRoutes } from './removal.ts';
 import { visibleStore, volumeNameOf } from './volume-lookup.ts';
@@ -38,6 +39,7 @@ const routers: readonly ((host: ApiHost) => Router)[] = [
   volumeBackupRoutes,
   backupReportRoutes,
   hostPathRoutes,
+  imageVolumeRoutes,
 ];
 
 export function volumeRoutes(host: ApiHost): Router {

@@ -1,0 +1,110 @@
+/** Asks the cluster which volumes the images of a project declare. proto/compose/project/image-volumes.ts decides. */
+import type { ListedImage } from '../../../../proto/api/images.ts';
+import {
+  imageToRun,
+  keepsContainers,
+  type ServiceChange,
+  withImageVolumes,
+} from '../../../../proto/compose/project/image-volumes.ts';
+import { serviceName } from '../../../../proto/compose/project/project.ts';
+import { clusterDigestOf, isClusterImage } from '../../../../proto/images/cluster-images.ts';
+import { withoutDigest } from '../../../../proto/images/resolution.ts';
+import type { ServiceSpec } from '../../../../proto/objects/objects.ts';
+import { isShoalError } from '../../../../proto/runtime/errors.ts';
+import type { ImageAnswer, ImageQuestion } from '../../../../proto/volumes/image-volumes.ts';
+import type { ApiClient } from '../../../client/api-client.ts';
+import type { Context } from '../../../client/command-context.ts';
+import { printNote } from '../../../output/output.ts';
+import { printWarnings } from '../../service/service-edit.ts';
+import type { CompleteSpecs } from '../../stack/deploy.ts';
+import { explainOlderDaemon } from '../../volume/volume-requests.ts';
+import { isRunning, type StackState } from '../stack-state.ts';
+
+/** `selected`: the services that are deployed, by their names in the project. */
+export function imageVolumeStep(
+  context: Context,
+  before: StackState,
+  selected: readonly string[],
+  { dryRun }: { readonly dryRun?: boolean },
+): CompleteSpecs {
+  const names = new Set(selected.map((name) => serviceName(before.name, name)));
+  const changeOf = (spec: ServiceSpec): ServiceChange => {
+    const state = before.services.find(({ service }) => service.Spec.Name === spec.Name);
+    return { spec, deployed: state && { spec: state.service.Spec, isRunning: state.tasks.some(isRunning) } };
+  };
+  return async (specs, credentials) => {
+    const changes = specs.filter(({ Name }) => names.has(Name)).map(changeOf);
+    const answers = await answersOf(context.client(), changes, credentials, !dryRun);
+    return specs.map((given) => {
+      const change = changes.find(({ spec }) => spec === given);
+      if (!change) return given;
+      const { spec, notes } = withImageVolumes(change, answers.get(imageToRun(change)) ?? {});
+      printWarnings(notes);
+      return spec;
+    });
+  };
+}
+
+/** By image. Nothing is pulled for containers that keep running. */
+async function answersOf(
+  client: ApiClient,
+  changes: readonly ServiceChange[],
+  credentials: Readonly<Record<string, string>>,
+  mayPull: boolean,
+): Promise<Map<string, ImageAnswer>> {
+  const answers = await answersOfManager(client, changes.map(imageToRun).filter(isClusterImage));
+  const questionsOf = (some: readonly ServiceChange[]) => {
+    const questions = some.map((change): ImageQuestion => {
+      const { Name: Service, TaskTemplate } = change.spec;
+      const { Constraints, Platforms } = TaskTemplate.Placement ?? {};
+      return {
+        Image: imageToRun(change),
+        Service,
+        Constraints,
+        Platforms,
+        RegistryAuth: credentials[Service],
+      };
+    });
+    return [...new Map(questions.map((one) => [one.Image, one])).values()];
+  };
+  const ask = async (path: string, Images: readonly ImageQuestion[]) => {
+    if (Images.length === 0) return;
+    const given = await unlessOlder(client.post<ImageAnswer[]>(path, { Images }));
+    for (const [at, { Image }] of Images.entries()) answers.set(Image, given?.[at] ?? olderManager);
+  };
+  const others = changes.filter((one) => !isClusterImage(imageToRun(one)));
+  await ask('/swarm/volumes/of-images', questionsOf(others));
+  if (!mayPull) return answers;
+  const lacking = questionsOf(
+    others.filter((one) => {
+      const { Volumes, Problem } = answers.get(imageToRun(one)) ?? {};
+      return !Volumes && !Problem && !keepsContainers(one);
+    }),
+  );
+  for (const { Image } of lacking) printNote(`Pulling ${withoutDigest(Image)}`);
+  await ask('/swarm/volumes/of-images/pull', lacking);
+  return answers;
+}
+
+/** For images that the cluster keeps. A plan may name an image that is not pushed yet. */
+async function answersOfManager(
+  client: ApiClient,
+  images: readonly string[],
+): Promise<Map<string, ImageAnswer>> {
+  if (images.length === 0) return new Map();
+  const listed = await unlessOlder(client.get<(ListedImage & ImageAnswer)[]>('/swarm/images'));
+  const answerOf = (image: string): ImageAnswer => {
+    const { Volumes } = listed?.find(({ Digest }) => Digest === clusterDigestOf(image)) ?? {};
+    return Volumes ? { Volumes } : listed ? {} : olderManager;
+  };
+  return new Map(images.map((image) => [image, answerOf(image)]));
+}
+
+const olderManager: ImageAnswer = { Problem: 'the manager runs a shoald older than 0.3.0' };
+
+function unlessOlder<T>(response: Promise<T>): Promise<T | undefined> {
+  return response.catch(explainOlderDaemon).catch((error: unknown) => {
+    if (isShoalError(error, 'not-supported')) return undefined;
+    throw error;
+  });
+}

@@ -1,0 +1,98 @@
+/**
+ * Gives the volumes that only an image declares a name, as if the project listed their paths. In: a service's spec with
+ * its resolved image, the deployed service, and what is known of the image. Out: the spec with more mounts. Pure.
+ */
+import { fullImageName } from '../../images/references.ts';
+import { imageOf, isPinnedFrom, withoutDigest } from '../../images/resolution.ts';
+import { type Mount, type ServiceSpec, stackLabel } from '../../objects/objects.ts';
+import type { ImageAnswer } from '../../volumes/image-volumes.ts';
+import { anonymousVolumePrefix, hashOf, projectServiceLabel } from './project.ts';
+
+export interface ServiceChange {
+  readonly spec: ServiceSpec;
+  readonly deployed?: { readonly spec: ServiceSpec; readonly isRunning: boolean } | undefined;
+}
+
+/** A manager keeps the digest of a service whose image arrives with the same tag and without one. */
+export function imageToRun({ spec, deployed }: ServiceChange): string {
+  const stored = deployed && imageOf(deployed.spec);
+  return stored && isPinnedFrom(stored, imageOf(spec)) ? stored : imageOf(spec);
+}
+
+/** Whether containers run that the deploy replaces neither for their image nor by force. */
+export function keepsContainers(change: ServiceChange): boolean {
+  const { spec, deployed } = change;
+  if (!deployed?.isRunning) return false;
+  const [next, stored] = [imageToRun(change), imageOf(deployed.spec)];
+  const isForced = (spec.TaskTemplate.ForceUpdate ?? 0) > (deployed.spec.TaskTemplate.ForceUpdate ?? 0);
+  return !isForced && (fullImageName(next) === fullImageName(stored) || isPinnedFrom(next, stored));
+}
+
+export function withImageVolumes(
+  change: ServiceChange,
+  answer: ImageAnswer,
+): { spec: ServiceSpec; notes: string[] } {
+  const { spec, deployed } = change;
+  const name = spec.Labels[projectServiceLabel] ?? spec.Name;
+  const prefixOf = (target: string) =>
+    anonymousVolumePrefix(spec.Labels[stackLabel] ?? '', name, { type: 'volume', target });
+  const before = deployed ? mountsOf(deployed.spec) : [];
+  const earlier = before.filter(({ Source, Target }) =>
+    [prefixOf(Target), prefixOf(withHash(Target))].some((prefix) => Source === prefix + slot),
+  );
+  const mounts = [...mountsOf(spec)];
+  const notes = answer.Volumes || keepsContainers(change) ? [] : [unknownNote(name, change, answer)];
+  for (const path of (answer.Volumes ?? earlier.map(({ Target }) => Target)).map(cleanPath).sort()) {
+    const isThere = ({ Target }: Mount) => cleanPath(Target) === path;
+    if (mounts.some(isThere) || fileTargetsOf(spec).includes(path)) continue;
+    const kept = earlier.find(isThere);
+    // /a/b and /a-b would have the same name.
+    const isTaken = [...mounts, ...earlier].some(({ Source }) => Source === prefixOf(path) + slot);
+    const prefix = prefixOf(isTaken ? withHash(path) : path);
+    if (kept) mounts.push(kept);
+    else if (keepsContainers(change) && !before.some(isThere)) notes.push(unnamedNote(name, path, prefix));
+    else {
+      const VolumeOptions = { Labels: { [stackLabel]: spec.Labels[stackLabel] ?? '' } };
+      mounts.push({ Type: 'volume', Source: prefix + slot, Target: path, VolumeOptions });
+      notes.push(
+        `${name}: ${path} is a volume of its image, and becomes volume ${prefix}N for replica N, which stays on its node`,
+      );
+    }
+  }
+  if (mounts.length === mountsOf(spec).length) return { spec, notes };
+  const ContainerSpec = { ...spec.TaskTemplate.ContainerSpec, Mounts: mounts };
+  return { spec: { ...spec, TaskTemplate: { ...spec.TaskTemplate, ContainerSpec } }, notes };
+}
+
+const slot = '{{.Task.Slot}}';
+
+function withHash(path: string): string {
+  return `${path}-${hashOf(path)}`;
+}
+
+function mountsOf(spec: ServiceSpec): readonly Mount[] {
+  return spec.TaskTemplate.ContainerSpec.Mounts ?? [];
+}
+
+function fileTargetsOf({ TaskTemplate: { ContainerSpec } }: ServiceSpec): string[] {
+  const { Configs = [], Secrets = [] } = ContainerSpec;
+  return [...Configs, ...Secrets].map(({ File }) => File?.Name ?? '');
+}
+
+/** Images have paths such as `data` and `/data/`. */
+function cleanPath(path: string): string {
+  const parts = path.split('/').filter((part) => part !== '' && part !== '.');
+  return `/${parts.join('/')}`;
+}
+
+function unknownNote(name: string, change: ServiceChange, { Problem }: ImageAnswer): string {
+  const image = withoutDigest(imageToRun(change));
+  if (Problem === undefined)
+    return `${name}: no node has ${image} yet, so the plan lacks the volumes that this image may declare. The deploy adds them, and --plan-version then asks for a new plan`;
+  return `${name}: the volumes that ${image} declares are not known (${Problem}). Such a volume starts empty in each new container: list its path under the service's volumes`;
+}
+
+/** A new mount would replace the running container, and the data in its unnamed volume would be lost at once. */
+function unnamedNote(name: string, path: string, prefix: string): string {
+  return `${name}: ${path} is a volume of its image that was deployed without a name, so a new container starts without its data. To keep the data, stop writing to it, and run \`shoal compose exec -T ${name} tar -C ${path} -cf - . | shoal volume import ${prefix}1 -\`. Then run \`shoal compose up -d --force-recreate ${name}\``;
+}

@@ -1,0 +1,59 @@
+/** Decides what `compose down` removes. In: the project, the stack's services, the cluster's volumes. Pure. */
+import { isAnonymousVolumeOf, type Project } from './project.ts';
+
+function servicesOf(project: Project, names: readonly string[]) {
+  return Object.entries(project.services).filter(([name]) => names.length === 0 || names.includes(name));
+}
+
+/** The names of the project's own volumes that these services mount. No `names` means all services. */
+export function declaredVolumes(project: Project, names: readonly string[]): string[] {
+  const mounts = servicesOf(project, names).flatMap(([, { volumes = [] }]) => volumes);
+  return Object.entries(project.volumes ?? {})
+    .filter(([key, { external }]) => !external && mounts.some(({ source }) => source === key))
+    .map(([key, { name = key }]) => name);
+}
+
+/** As GET /swarm/volumes lists it. */
+interface UsedVolume {
+  readonly Name: string;
+  readonly Stack: string;
+  readonly Users: readonly { readonly ServiceID: string }[];
+}
+
+export interface Removal {
+  readonly project: Project;
+  /** The services of the command line. */
+  readonly names: readonly string[];
+  /** The services that are removed: their names in the project, by their ids. */
+  readonly removed: ReadonlyMap<string, string>;
+}
+
+/**
+ * The volumes that Compose would remove, and a note for each that is kept. A volume that stands for a directory of the
+ * project is not among them, because Compose never removes a directory.
+ */
+export function volumesToRemove<Volume extends UsedVolume>(
+  { project, names, removed }: Removal,
+  all: readonly Volume[],
+): { volumes: Volume[]; notes: string[] } {
+  const declared = declaredVolumes(project, names);
+  const services = [...servicesOf(project, names).map(([name]) => name), ...removed.values()];
+  const isNamedInFile = (name: string) =>
+    Object.values(project.volumes ?? {}).some((one) => one.name === name);
+  const volumes: Volume[] = [];
+  const notes: string[] = [];
+  for (const volume of all) {
+    const { Name, Stack, Users } = volume;
+    const isAnonymous =
+      !isNamedInFile(Name) && services.some((one) => isAnonymousVolumeOf(project.name, one, Name));
+    const isOwn = isAnonymous || declared.includes(Name);
+    const isUsed = Users.some(({ ServiceID }) => !removed.has(ServiceID));
+    if (isOwn && !isUsed) volumes.push(volume);
+    else if (isOwn) notes.push(`Volume ${Name} is kept, because another service mounts it.`);
+    else if (!isUsed && Stack === project.name && names.length === 0)
+      notes.push(
+        `Volume ${Name} is kept, because the project does not declare it. To remove it, run: shoal volume rm ${Name}`,
+      );
+  }
+  return { volumes, notes };
+}
