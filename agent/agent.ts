@@ -13,6 +13,7 @@ import { agentStreams } from './agent-streams.ts';
 import { grpcDispatcher } from './dispatcher-client.ts';
 import { DockerSocket } from './docker-socket/docker-socket.ts';
 import type { EngineEvent } from './engine/engine.ts';
+import { ClusterImages } from './images/images.ts';
 import type { WireSessionMessage } from './message-conversion.ts';
 import type { AttachmentRequests, ContainerNetwork } from './network/bridge/container-attachments.ts';
 import type { DataPlane } from './network/data-plane.ts';
@@ -43,6 +44,7 @@ export class Agent {
   readonly #session: Session;
   readonly #streams: readonly AgentStream[];
   readonly #dockerSocket: DockerSocket | undefined;
+  readonly #clusterImages: ClusterImages | undefined;
   readonly #dataPlane: DataPlane | ProxyDataPlane | undefined;
   readonly #attachments: AttachmentRequests | undefined;
   readonly #listeners = new Set<(message: WireSessionMessage) => void>();
@@ -65,7 +67,12 @@ export class Agent {
     const { dockerSocket, runDir: directory } = options;
     this.#dockerSocket = dockerSocket && new DockerSocket({ ...dockerSocket, directory, clock, log });
     const volumes = new LocalVolumes(engine);
+    const identity = () => this.#currentIdentity().identity;
+    const { copies } = engine;
+    const managers = () => this.#remotes.list();
+    this.#clusterImages = copies && new ClusterImages({ copies, managers, nodeId, identity, clock, random });
     const worker = new Worker({
+      clusterImages: this.#clusterImages,
       engine,
       clock,
       log,
@@ -81,7 +88,6 @@ export class Agent {
     const network = createNodeNetwork(options, { networks: worker.networks, remotes: this.#remotes, nodeId });
     this.#dataPlane = network.dataPlane;
     this.#attachments = network.attachments;
-    const identity = () => this.#currentIdentity().identity;
     this.#streams = agentStreams({
       ...options,
       nodeId,
@@ -152,6 +158,7 @@ export class Agent {
     this.#session.stop();
     for (const stream of this.#streams) stream.stop();
     this.#worker.stop();
+    this.#clusterImages?.stop();
     this.#dockerSocket?.stop();
     this.#attachments?.stop();
     await this.#dataPlane?.stop();

@@ -143,7 +143,7 @@ export class Manager {
       random,
       log,
       stateMachine: store,
-      ...raftOptionsOf(store, tuning),
+      ...raftOptionsOf(store, tuning, options.mayLeave),
       ...(options.observeCommit ? { onCommit: options.observeCommit } : {}),
       onFailure: options.onFailure,
       ...tuning,

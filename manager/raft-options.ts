@@ -8,6 +8,7 @@ import type { RaftNodeOptions } from './raft/settings.ts';
 export function raftOptionsOf(
   view: View,
   tuning: Pick<RaftNodeOptions, 'snapshotEntries' | 'keepEntries'> = {},
+  mayLeave: (nodeId: string) => boolean = () => true,
 ) {
   return {
     compactionPolicy() {
@@ -21,6 +22,10 @@ export function raftOptionsOf(
     timeoutFactor: () => timeoutFactorOf(view),
     hostnameOf: (nodeId) => view.get('node', nodeId as NodeId)?.Description.Hostname,
     isAutolocked: () => view.cluster()?.Spec.EncryptionConfig?.AutoLockManagers === true,
-    replacedBy: (nodeId) => view.get('node', nodeId as NodeId)?.Private.Replaces,
+    // A manager that may not leave yet is demoted after the promotion, in a change of its own.
+    replacedBy(nodeId) {
+      const replaced = view.get('node', nodeId as NodeId)?.Private.Replaces;
+      return replaced !== undefined && mayLeave(replaced) ? replaced : undefined;
+    },
   } satisfies Partial<RaftNodeOptions>;
 }

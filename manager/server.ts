@@ -16,6 +16,9 @@ import { tcpProbe } from './dispatcher/liveness/host-probe.ts';
 import { dispatchThroughLeader } from './exec/exec-service.ts';
 import { ExecSessions } from './exec/exec-sessions.ts';
 import { GossipRelay } from './gossip-relay.ts';
+import { BlobFiles } from './images/blob-files.ts';
+import { BlobCopies } from './images/copies.ts';
+import { LocalBlobs } from './images/images.ts';
 import { clockReader } from './leader/clock-reader.ts';
 import { Manager, type ManagerOptions } from './manager.ts';
 import type { Metrics } from './metrics.ts';
@@ -42,6 +45,8 @@ export interface ManagerServerOptions extends StartOptions {
   readonly gossipAddress?: string | undefined;
   /** Directory of the Raft log. */
   readonly folder: string;
+  /** Directory of the blobs of images. */
+  readonly blobFolder: string;
   /** The release that it reports to other managers; this build when absent. */
   readonly release?: ReleaseEncoder;
   readonly log: Log;
@@ -84,7 +89,15 @@ export class ManagerServer {
       readBarrier: () => manager.readBarrier(),
       clock,
     });
-    this.#context = { manager, clusterId, commands, transfers, identity, clock, random, log };
+    const blobs = new LocalBlobs({
+      files: new BlobFiles(options.blobFolder),
+      store: manager.store,
+      readBarrier: () => manager.readBarrier(),
+      members: () => manager.raft.status().members,
+      ...{ nodeId: manager.nodeId, identity, clock, log },
+    });
+    const copies = new BlobCopies(blobs);
+    this.#context = { manager, clusterId, commands, transfers, blobs, copies, identity, clock, random, log };
   }
 
   /** Opens the port and starts the member. When either fails it closes everything and throws. */
@@ -118,7 +131,9 @@ export class ManagerServer {
       clock,
       log,
     });
+    let created: ManagerServer | undefined;
     try {
+      await new BlobFiles(options.blobFolder).removeIncomplete();
       await server.listen(options.listenAddress);
       const manager = await Manager.start({
         ...options,
@@ -132,10 +147,11 @@ export class ManagerServer {
         observeSchedulingDelay: (delayMs) => metrics.observeSchedulingDelay(delayMs),
         observeConvergence: (tookMs) => metrics.observeConvergence(tookMs),
         isBehind: () => admission.isBehind(),
+        mayLeave: (nodeId) => (created ? created.#context.copies.mayLeave(nodeId) : false),
         probeHost: tcpProbe(clock),
         clockReader: clockReader(() => current.identity, clock),
       });
-      const created = new ManagerServer(options, server, peers, manager, current);
+      created = new ManagerServer(options, server, peers, manager, current);
       peers.attach(manager.raft);
       admission.newcomers = () => manager.dispatcher()?.registrations ?? 0;
       registerServices(server, created.#context);
@@ -145,6 +161,7 @@ export class ManagerServer {
         release,
         mayReEnrol: (call, nodeId) => mayReEnrol(store, call, nodeId),
       });
+      created.#context.blobs.start();
       return created;
     } catch (error) {
       peers.close();
@@ -163,6 +180,7 @@ export class ManagerServer {
   async stop(options: { readonly orderly: boolean }): Promise<void> {
     await this.#gossip?.stop();
     this.#context.commands.stop();
+    this.#context.blobs.stop();
     await this.manager.stop(options);
     this.#peers.close();
     await this.#server.close();

@@ -76,6 +76,7 @@ const managerMayImport: Record<string, string[]> = {
   logs: ['model'],
   exec: ['model'],
   usage: ['model'],
+  images: ['model'],
   maintenance: ['model', 'ca'],
   api: ['model', 'store', 'stack', 'ca', 'logs', 'exec'],
 };
@@ -135,6 +136,8 @@ const pureFiles = [
   /^manager\/(raft\/core|model|orchestrator|scheduler|allocator|stack)\//,
   /^manager\/api\/access\/(route-rights|authentication|target-check|filtered-store)\.ts$/,
   /\/volumes\/(operations\/(cleanup-plan|move-targets)|backups\/backup-(scheduler|figures)|archive-plan|restore-plan|copy-names)\.ts$/,
+  /^manager\/images\/(disk-reserve|leases)\.ts$/,
+  /^proto\/images\/(cluster-images|manifest|references)\.ts$/,
   /^manager\/leader\/(wake-queue|clock-step-detector|upgrade-step)\.ts$/,
   /^manager\/dispatcher\/(registration|endpoints\/endpoint-state|messages\/.*)\.ts$/,
   /^agent\/network\/(desired-state|reconcile-plan|dns\/(dns-zone|resolver-settings|direct-queries)|bridge\/udp-replies|overlay\/(vxlan-links|wireguard))\.ts$/,

@@ -7,6 +7,7 @@
 import type { HealthConfig__Output } from '../../proto/generated/docker/swarmkit/v1/HealthConfig.ts';
 import type { Mount__Output } from '../../proto/generated/docker/swarmkit/v1/Mount.ts';
 import type { Privileges__Output } from '../../proto/generated/docker/swarmkit/v1/Privileges.ts';
+import { engineImageName } from '../../proto/images/cluster-images.ts';
 import { privateTargets, withAddresses } from '../../proto/networks/port-addresses.ts';
 import type { PortConfig } from '../../proto/objects/objects.ts';
 import { parseTmpfsOptions } from '../../proto/options/tmpfs-options.ts';
@@ -179,7 +180,7 @@ export function containerRequest(
   return {
     name: taskName(task),
     labels: containerLabels(task, node),
-    image: spec.image ?? '',
+    image: engineImageName(spec.image ?? ''),
     config,
   };
 }

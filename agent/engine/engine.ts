@@ -8,7 +8,7 @@
  * not exist, 'invalid-argument' or 'permission-denied' for what the engine rejects, with its own message.
  */
 import type { Duplex } from 'node:stream';
-import type { ExecCommand } from '../../proto/objects/exec-command.ts';
+import type { ExecCommand } from '../../proto/engine/exec-command.ts';
 import type { GenericResource, Platform } from '../../proto/objects/objects.ts';
 import type { DiskUse } from './disk-fullness.ts';
 import type { EngineVolumes } from './engine-volumes.ts';
@@ -241,7 +241,20 @@ export interface PullResult {
   readonly warning?: string;
 }
 
+/** Images that the engine gets from this node under one name, and keeps under another. */
+export interface EngineCopies {
+  has(name: string): Promise<boolean>;
+  /** `source` has a digest, and `name` a tag. */
+  pullAs(
+    name: string,
+    from: { readonly source: string; readonly registryAuth: string },
+    signal: AbortSignal,
+  ): Promise<void>;
+}
+
 export interface Engine {
+  /** Absent where the engine has no images. */
+  readonly copies?: EngineCopies;
   /** Absent where containers can't be paused. */
   readonly pauses?: EnginePauses | undefined;
   readonly execs: EngineExecs;

@@ -2,6 +2,7 @@
  * Prepares what a task's container needs, in parallel, and creates the container. In: the task. Out: its networks,
  * files, image and container. A step that must come before the container is one more entry of `work`.
  */
+import { clusterDigestOf } from '../../proto/images/cluster-images.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
 import type { DockerSocket } from '../docker-socket/docker-socket.ts';
 import {
@@ -12,8 +13,9 @@ import {
   taskIdLabel,
 } from '../engine/container-spec.ts';
 import { createdContainer } from '../engine/created-container.ts';
-import type { ContainerRequest, ContainerState, Engine } from '../engine/engine.ts';
+import type { ContainerRequest, ContainerState, Engine, PullResult } from '../engine/engine.ts';
 import { isMissingNetwork } from '../engine/network-refusals.ts';
+import type { ClusterImages } from '../images/images.ts';
 import type { WireTask } from '../message-conversion.ts';
 import type { TaskNetworks } from '../network/bridge/task-networks.ts';
 import type { StartGuard } from '../volumes/start-guard.ts';
@@ -30,6 +32,8 @@ export interface PreparationOptions {
   readonly files: TaskFiles;
   readonly payloads: TaskSecrets;
   readonly volumeGuard: StartGuard;
+  /** Absent where the engine has no images. */
+  readonly clusterImages?: ClusterImages | undefined;
   /** Absent where tasks get the engine's own socket. */
   readonly dockerSocket?: DockerSocket | undefined;
 }
@@ -49,12 +53,10 @@ export async function prepareContainer(
   progress: ProgressReporter,
   signal: AbortSignal,
 ): Promise<PreparedContainer> {
-  const { engine, networks, files, payloads, dockerSocket } = options;
+  const { networks, files, payloads, dockerSocket } = options;
   const task = currentTask();
   const taskId = task.id ?? '';
   const node = options.node();
-  const { image = '', pull_options: pull } = containerOf(task);
-  const occasion = { revision: task.spec_version?.index, isUpdate: task.is_update };
   const planned = planFiles(task, node, payloads);
   const allFiles = (attachment: Attachment, hostname: string) => {
     const hosts = hostsFile(task, attachment, hostname);
@@ -66,10 +68,7 @@ export async function prepareContainer(
     attached.then((attachment) =>
       progress.during('writing its secrets and configs', files.write(taskId, allFiles(attachment, ''))),
     ),
-    progress.during(
-      `pulling image ${image}`,
-      engine.pull(image, pull?.registry_auth || undefined, signal, occasion),
-    ),
+    progress.during(`pulling image ${containerOf(task).image}`, pullImage(task, options, progress, signal)),
     dockerSocket?.attach(task),
   ] as const;
   // All parts must have ended: a file or network created after the task was given up would stay.
@@ -83,6 +82,22 @@ export async function prepareContainer(
     if (hasHostsFile) await files.rewrite(taskId, complete);
   };
   return { request, pullWarning: pulled.warning, onCreated };
+}
+
+async function pullImage(
+  task: WireTask,
+  { engine, clusterImages }: PreparationOptions,
+  progress: ProgressReporter,
+  signal: AbortSignal,
+): Promise<PullResult> {
+  const { image = '', pull_options: pull } = containerOf(task);
+  if (clusterImages && clusterDigestOf(image)) {
+    const onWait = (reason: string) => progress.report(`waiting for a manager that has its image: ${reason}`);
+    await clusterImages.ensure(image, signal, onWait);
+    return {};
+  }
+  const occasion = { revision: task.spec_version?.index, isUpdate: task.is_update };
+  return engine.pull(image, pull?.registry_auth || undefined, signal, occasion);
 }
 
 /** Resolves with whether it created a container. `onContainer` also gets one that an earlier attempt has started. */

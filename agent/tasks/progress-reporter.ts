@@ -33,6 +33,11 @@ export class ProgressReporter {
     }
   }
 
+  /** Reports why a step waits, in place of the steps. */
+  report(description: string): void {
+    this.#report(description);
+  }
+
   #reportAll(): void {
     this.#report([...this.#longSteps].join('; '));
   }

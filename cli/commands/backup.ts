@@ -86,6 +86,12 @@ function addCreate(backup: Command, context: Context): void {
       } catch (cause) {
         throw new ShoalError('unavailable', `${outcome}: ${messageOf(cause)}`, { cause });
       }
+      // Older managers keep no images.
+      const images = await client.get<unknown[]>('/swarm/images').catch(() => []);
+      if (images.length > 0)
+        print(
+          'It does not contain the layers of the images that the cluster keeps. After a restore on another host, build or push them again.',
+        );
       print(`To verify it without changing anything: shoal backup verify ${file}`);
     });
 }

@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import type { BackupReport } from '../../proto/api/backups.ts';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info, ListedNode, NetworkResource } from '../../proto/api/docker.ts';
+import type { ListedImage } from '../../proto/api/images.ts';
 import type { ListedVolume, MountWarning } from '../../proto/api/volumes.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import type { Service } from '../../proto/objects/objects.ts';
@@ -14,6 +15,7 @@ import type { Context } from '../client/command-context.ts';
 import { backupFindings } from '../diagnosis/backup-findings.ts';
 import type { ExaminedUser, Finding } from '../diagnosis/finding.ts';
 import { examine, uncheckedNote } from '../diagnosis/findings.ts';
+import { imageFindings } from '../diagnosis/image-findings.ts';
 import { machineFindings, ownAddressFindings } from '../diagnosis/machine-findings.ts';
 import { subnetFindings } from '../diagnosis/subnet-findings.ts';
 import { volumeFindings } from '../diagnosis/volume-findings.ts';
@@ -64,8 +66,8 @@ async function reportOf(client: ApiClient): Promise<Report> {
 }
 
 async function clusterReportOf(client: ApiClient, asked: Promise<Info | undefined>): Promise<Report> {
-  const [nodes, services, checks, users, networks, volumes, mountWarnings, backups, info] = await Promise.all(
-    [
+  const [nodes, services, checks, users, networks, volumes, mountWarnings, backups, images, info] =
+    await Promise.all([
       client.get<ListedNode[]>('/nodes'),
       client.get<Service[]>('/services'),
       client.get<HostChecks>('/swarm/checks').catch(messageOf),
@@ -75,9 +77,9 @@ async function clusterReportOf(client: ApiClient, asked: Promise<Info | undefine
       client.get<ListedVolume[]>('/swarm/volumes').catch(noneIfMissing),
       client.get<MountWarning[]>('/swarm/volume-warnings').catch(noneIfMissing),
       client.get<BackupReport>('/swarm/backups').catch(noneIfMissing),
+      client.get<ListedImage[]>('/swarm/images', { copies: 'true' }).catch(noneIfMissing),
       asked,
-    ],
-  );
+    ]);
   const counted = ({ length }: unknown[], noun: string) => `${length} ${noun}${length === 1 ? '' : 's'}`;
   return {
     findings: [
@@ -89,6 +91,7 @@ async function clusterReportOf(client: ApiClient, asked: Promise<Info | undefine
       ),
       ...examine(nodes, services, checks, users),
       ...subnetFindings(nodes, networks),
+      ...imageFindings(images),
       ...volumeFindings(volumes, mountWarnings),
       ...(Array.isArray(backups) ? [] : backupFindings(backups)),
     ],

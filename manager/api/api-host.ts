@@ -4,6 +4,7 @@
  */
 
 import type { Duplex } from 'node:stream';
+import type { ListedImage } from '../../proto/api/images.ts';
 import type { ServicePreview } from '../../proto/api/services.ts';
 import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../proto/generated/shoal/v1/EndpointsQuestion.ts';
@@ -12,7 +13,15 @@ import type { UsageHistoryResponse } from '../../proto/generated/shoal/v1/UsageH
 import type { AuditRecord } from '../../proto/objects/access.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
-import type { ClusterNode, Service, SwarmSpec, Task, Volume } from '../../proto/objects/objects.ts';
+import type {
+  ClusterNode,
+  Image,
+  ImageBlob,
+  Service,
+  SwarmSpec,
+  Task,
+  Volume,
+} from '../../proto/objects/objects.ts';
 import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
 import type { VolumeRequestKind, VolumeRequestOf, VolumeResponseOf } from '../../proto/volumes/requests.ts';
 import type { TaskExec } from '../exec/task-exec.ts';
@@ -149,6 +158,17 @@ export interface ManagedCluster {
     ): { node: ClusterNode; refusal: string | undefined }[];
     /** Calls `connected` with a node's connection for an import or export. The result stops the waiting. */
     expect(operationId: string, connected: (socket: Duplex) => void): () => void;
+  };
+  /** The blobs of images on this manager's disk, and their copies at the others; see manager/images/. */
+  readonly images: {
+    /** The size of a blob that this manager has. It then stays for a push that is under way. */
+    lease(digest: string): Promise<number | undefined>;
+    wasSentBy(digest: string, user: string): boolean;
+    upload(blob: ImageBlob, pieces: AsyncIterable<Uint8Array>, user: string): Promise<void>;
+    read(digest: string): Promise<AsyncIterable<Uint8Array>>;
+    /** Resolves when a majority of the managers has the blobs. */
+    replicate(blobs: readonly ImageBlob[], signal: AbortSignal): Promise<void>;
+    countCopies(): Promise<(image: Image) => NonNullable<ListedImage['Copies']>>;
   };
   /** Processor and memory that these services or nodes used together in the last hour, from the leader. */
   usage(ids: string[]): Promise<UsageHistoryResponse>;

@@ -3,6 +3,7 @@
  * a request: paths that are not listed here are the engine's and are forwarded unchanged. Networks and events exist
  * in both; the cluster's handlers query the engine for its part.
  */
+import { clusterHost } from '../../proto/images/cluster-images.ts';
 
 /** Resources that the cluster handles, by the first part of the path. */
 const clusterResources: ReadonlySet<string> = new Set([
@@ -41,7 +42,9 @@ export function readTarget(target: string): Target {
 
 /** Whether the container engine handles requests for `path` (without the version). */
 export function isEngineRequest(path: string): boolean {
-  return !clusterResources.has(path.split('/', 2)[1] ?? '');
+  return (
+    !clusterResources.has(path.split('/', 2)[1] ?? '') && !path.startsWith(`/distribution/${clusterHost}/`)
+  );
 }
 
 const handledWhileLocked = /^\/(_ping|version|info|events|networks|swarm\/unlock|swarm\/leave)(\/|$)/;

@@ -37,6 +37,8 @@ import { dataVersionRoutes } from './extensions/config-secret-versions.ts';
 import { serveExecWebSocket } from './extensions/exec-websocket.ts';
 import { execIdOf, execRoutes, hijackExec, remoteTask, taskCommands } from './extensions/execs.ts';
 import { historyRoutes } from './extensions/history.ts';
+import { imageRoutes } from './extensions/images/images.ts';
+import { blobUploadRoutes } from './extensions/images/push.ts';
 import { importRoutes } from './extensions/imports.ts';
 import { maintenanceRoutes } from './extensions/maintenance.ts';
 import { networkEndpointRoutes } from './extensions/network-endpoints.ts';
@@ -187,6 +189,7 @@ export function createApp(
   app.use(backupRoutes(host));
   app.use(importRoutes(host));
   app.use(volumeArchiveRoutes(host));
+  app.use(blobUploadRoutes(host));
   app.use(refuseAnnouncedSize);
   app.use(express.raw({ type: () => true, limit: maximumBodyBytes }));
   app.use(systemRoutes(host, engine));
@@ -211,6 +214,7 @@ export function createApp(
     secretAndConfigRoutes,
     stackRoutes,
     volumeRoutes,
+    imageRoutes,
     auditRoutes,
   ];
   for (const routes of resources) app.use(routes(host));

@@ -4,9 +4,10 @@
  * not depend on an engine and does not interpret the data. Sessions are lost when the manager stops; their commands
  * keep running, as with an engine.
  */
+
+import type { ExecCommand } from '../../proto/engine/exec-command.ts';
 import type { ExecOrder } from '../../proto/generated/shoal/v1/ExecOrder.ts';
 import type { ExecReport__Output as ExecReport } from '../../proto/generated/shoal/v1/ExecReport.ts';
-import type { ExecCommand } from '../../proto/objects/exec-command.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import type { Sink } from '../../proto/rpc/grpc-stream.ts';
 import { type ErrorCode, errorTable, isShoalError, ShoalError } from '../../proto/runtime/errors.ts';

@@ -1,5 +1,5 @@
 /** The interface of exec sessions for the API; ExecSessions implements it. */
-import type { ExecCommand } from '../../proto/objects/exec-command.ts';
+import type { ExecCommand } from '../../proto/engine/exec-command.ts';
 import type { NodeId, TaskId } from '../../proto/objects/ids.ts';
 import type { ShoalError } from '../../proto/runtime/errors.ts';
 

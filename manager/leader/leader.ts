@@ -4,6 +4,7 @@
  * store, so that the next leader continues where this one stopped.
  */
 
+import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import { compareTaskStates } from '../../proto/objects/task-state.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock, Log, Random, Timer } from '../../proto/runtime/runtime.ts';
@@ -18,6 +19,7 @@ import { LogBroker } from '../logs/broker.ts';
 import { Maintenance } from '../maintenance/maintenance.ts';
 import type { Change, Propose } from '../model/change.ts';
 import { featureVersionOf } from '../model/feature-version.ts';
+import { imageExpiry } from '../model/images/image-changes.ts';
 import type { UsageOf } from '../model/services/autoscaling.ts';
 import type { Commit, StoreEvent } from '../model/store-event.ts';
 import { autoscaler } from '../orchestrator/autoscale.ts';
@@ -58,6 +60,8 @@ export interface LeaderOptions {
   readonly observeConvergence?: ((tookMs: number) => void) | undefined;
   /** Whether agents are waiting for this manager to accept their connections. */
   readonly isBehind?: (() => boolean) | undefined;
+  /** Whether a demoted manager has nothing left that only it has. It is asked again until it says yes. */
+  readonly mayLeave?: (nodeId: string) => boolean;
   /** Creates the reconcilers; `decisions` when absent. */
   readonly decide?: (usage: UsageOf) => Decisions;
 }
@@ -75,6 +79,7 @@ export function decisions(usage: UsageOf): Decisions {
       autoscaler(usage),
       schedulerReconciler(),
       backupScheduler,
+      imageExpiry,
       rebalancer(),
       rootRotation,
       networkKeyRotation,
@@ -226,7 +231,7 @@ export class Leader {
     try {
       // A demoted leader first transfers its leadership. The next leader removes it from the group.
       if (nodeId === selfNodeId) await raft.transferLeadership();
-      else await raft.removeMember(nodeId);
+      else if (this.#mayLeave(nodeId)) await raft.removeMember(nodeId);
     } catch (error) {
       if (isShoalError(error, 'not-leader')) throw error;
       // A change in progress has removed it already.
@@ -236,6 +241,12 @@ export class Leader {
         'a manager can’t be removed from the group yet; trying again',
       );
     }
+  }
+
+  /** A node that was removed from the cluster is not asked for anything. */
+  #mayLeave(nodeId: string): boolean {
+    const { store, mayLeave } = this.#options;
+    return !store.get('node', asId<NodeId>(nodeId)) || (mayLeave?.(nodeId) ?? true);
   }
 
   #observe(commit: Commit): void {

@@ -1,4 +1,5 @@
 /** Which images services need, now or for a rollback. Pure. */
+import { engineImageName } from '../../proto/images/cluster-images.ts';
 import { fullImageName } from '../../proto/images/references.ts';
 
 /**
@@ -6,7 +7,7 @@ import { fullImageName } from '../../proto/images/references.ts';
  * `references`, the images as users wrote them into specs.
  */
 export function imageMatcher(references: readonly string[]): (name: string) => boolean {
-  const keys = new Set(references.flatMap(keysOf));
+  const keys = new Set(references.map(engineImageName).flatMap(keysOf));
   // Engines accept the beginning of an id in place of a name.
   const idPrefixes = references.flatMap((one) => /^(?:sha256:)?([0-9a-f]+)$/.exec(one)?.[1] ?? []);
   return (name) =>

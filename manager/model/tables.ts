@@ -1,5 +1,7 @@
 /** The list of stored kinds, each declared in kinds/, and the types that follow from it. */
+
 import { cluster, node, user } from './kinds/cluster.ts';
+import { image } from './kinds/images.ts';
 import type { StoredKind, TableIndex } from './kinds/kind.ts';
 import { revision, service, task } from './kinds/services.ts';
 import { config, network, secret, stack } from './kinds/stacks.ts';
@@ -9,7 +11,20 @@ export { modeName, slotKey, volumeKey } from './kinds/services.ts';
 export type { TableIndex };
 
 /** In the order of snapshots. */
-const declared = { cluster, node, service, revision, task, stack, network, secret, config, user, volume };
+const declared = {
+  cluster,
+  node,
+  service,
+  revision,
+  task,
+  stack,
+  network,
+  secret,
+  config,
+  user,
+  volume,
+  image,
+};
 
 export type Kind = keyof typeof declared;
 type Objects = { [K in Kind]: (typeof declared)[K] extends StoredKind<infer T> ? T : never };

@@ -46,7 +46,22 @@ export function clusterForApi(context: PortContext): ManagedCluster {
       targets: (volumes, isForced) => moveTargets(manager.store, volumes, isForced),
       expect: (operationId, connected) => context.transfers.expect(operationId, connected),
     },
+    images: imagesForApi(context),
     logs: (request, signal) => readLogs(logsOfLeader(context), request, signal, clock),
+  };
+}
+
+export function imagesForApi({
+  blobs,
+  copies,
+}: Pick<PortContext, 'blobs' | 'copies'>): ManagedCluster['images'] {
+  return {
+    lease: (digest) => blobs.lease(digest),
+    wasSentBy: (digest, user) => blobs.wasSentBy(digest, user),
+    upload: (blob, pieces, user) => blobs.upload(blob, pieces, user),
+    read: (digest) => blobs.options.files.read(digest),
+    replicate: (wanted, signal) => copies.replicate(wanted, signal),
+    countCopies: () => copies.count(),
   };
 }
 

@@ -5,6 +5,8 @@ import type { NodeIdentity, RpcChannel } from '../../proto/rpc/grpc.ts';
 import { withManagerChannel } from '../../proto/rpc/manager-channel.ts';
 import type { Clock, Log, Random } from '../../proto/runtime/runtime.ts';
 import type { ExecSessions } from '../exec/exec-sessions.ts';
+import type { BlobCopies } from '../images/copies.ts';
+import type { LocalBlobs } from '../images/images.ts';
 import type { Manager } from '../manager.ts';
 import type { TransferRelay } from '../volumes/operations/transfer-relay.ts';
 
@@ -15,6 +17,8 @@ export interface PortContext {
   readonly clusterId: ClusterId;
   readonly commands: ExecSessions;
   readonly transfers: TransferRelay;
+  readonly blobs: LocalBlobs;
+  readonly copies: BlobCopies;
   /** The present certificate and trusted roots. */
   readonly identity: () => NodeIdentity;
   readonly clock: Clock;

@@ -1,6 +1,8 @@
 /** The list of the gRPC services that a manager offers to agents and to other managers, apart from Raft. */
+
 import type { RpcServer } from '../../proto/rpc/grpc-server.ts';
 import { unaryHandler } from '../../proto/rpc/grpc-status.ts';
+import { imageProtocol, transferProtocol } from '../../proto/rpc/link-version.ts';
 import { certificateHandlers } from '../ca/certificate-service.ts';
 import { callerAuthorization } from '../caller-authorization.ts';
 import {
@@ -11,6 +13,7 @@ import {
 } from '../dispatcher/dispatcher-service.ts';
 import { notLeader } from '../dispatcher/session-errors.ts';
 import { registerExec } from '../exec/exec-service.ts';
+import { serveBlobs } from '../images/blob-service.ts';
 import type { Leader } from '../leader/leader.ts';
 import { registerLogs } from '../logs/log-service.ts';
 import { registerMaintenance } from '../maintenance/maintenance-service.ts';
@@ -57,8 +60,11 @@ export function registerServices(server: RpcServer, context: PortContext): void 
     requireCaller,
   );
   registerVolumeHosts(server, () => leader().volumeHosts, requireCaller);
-  server.acceptTransfers((socket, call) => {
+  server.acceptBulk(transferProtocol, (socket, call) => {
     void context.transfers.accept(socket, () => requireCaller(call, 'worker', 'manager').nodeId);
+  });
+  server.acceptBulk(imageProtocol, (socket, call) => {
+    void serveBlobs(context.blobs, socket, () => requireCaller(call, 'worker', 'manager'));
   });
   registerManagerAddress(server, manager, context, requireCaller);
   registerExec(server, manager, context.commands, requireCaller);

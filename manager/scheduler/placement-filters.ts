@@ -3,6 +3,7 @@
  * not apply to a task is skipped.
  */
 
+import { isClusterImage } from '../../proto/images/cluster-images.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import type { GenericResource, Mount, Platform, ServiceSpec } from '../../proto/objects/objects.ts';
 import { type AgentCapability, hasCapability } from '../../proto/options/agent-capabilities.ts';
@@ -37,6 +38,7 @@ const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | und
   isolation,
   plugins,
   privilegedAgent,
+  clusterImage,
   portAddresses,
   routingMesh,
   meshProtocols,
@@ -68,8 +70,9 @@ export function staticFilterKey(spec: ServiceSpec): string {
   const hasPrivileges = privilegesOf(spec.Labels) !== undefined;
   const { Constraints, Platforms } = Placement ?? {};
   const isPlain = !Constraints && !Platforms && drivers.length === 0 && !LogDriver;
-  if (isPlain && isolated === undefined && !hasPrivileges) return '';
-  return JSON.stringify([Constraints, Platforms, drivers, LogDriver?.Name, isolated, hasPrivileges]);
+  const isKept = isClusterImage(ContainerSpec.Image);
+  if (isPlain && isolated === undefined && !hasPrivileges && !isKept) return '';
+  return JSON.stringify([Constraints, Platforms, drivers, LogDriver?.Name, isolated, hasPrivileges, isKept]);
 }
 
 // ---------------------------------------------------------------- what a node is
@@ -106,6 +109,11 @@ function readiness(): NodeFilter {
 function privilegedAgent({ spec }: PlacementRequest): NodeFilter | undefined {
   if (privilegesOf(spec.Labels) === undefined) return undefined;
   return withCapability('privileges', 'privileges and devices require a node that runs shoald');
+}
+
+function clusterImage({ spec }: PlacementRequest): NodeFilter | undefined {
+  if (!isClusterImage(spec.TaskTemplate.ContainerSpec.Image)) return undefined;
+  return withCapability('images', 'an image that the cluster keeps requires a node that runs shoald');
 }
 
 function platform({ spec }: PlacementRequest): NodeFilter | undefined {

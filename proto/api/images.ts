@@ -36,6 +36,8 @@ export interface ListedImage {
   readonly Reference: string;
   readonly Stack?: string;
   readonly Platform: { readonly OS: string; readonly Architecture: string };
+  /** The paths that it declares as volumes. */
+  readonly Volumes: readonly string[];
   /** Of all its blobs, uncompressed. */
   readonly Size: number;
   readonly PushedAt: string;

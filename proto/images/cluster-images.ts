@@ -39,6 +39,13 @@ export function clusterReference(name: string, digest: string): string {
   return `${clusterHost}/${name}@${digest}`;
 }
 
+/** The reference of a spec's image as the cluster lists it; undefined for other images, and without a digest. */
+export function storedReferenceOf(image: string): string | undefined {
+  const digest = clusterDigestOf(image);
+  const name = digest && clusterNameOf(image);
+  return name && clusterReference(name, digest);
+}
+
 /**
  * The name of a service's image in a node's engine. An engine can't be given a digest under another host than the one
  * that it was pulled from, so the digest becomes the tag.

@@ -18,8 +18,11 @@ export interface Image extends Meta<ImageId> {
   Config: ImageBlob;
   Layers: ImageBlob[];
   Platform: { OS: string; Architecture: string };
+  /** The paths that it declares as volumes. */
+  Volumes: string[];
   /** The name stands for this image, which is kept for that. Other images are kept while a revision needs them. */
   IsTagged: boolean;
-  /** Who pushed it last; empty for an admin. */
+  PushedAt: string;
+  /** The user's name; empty for an admin. */
   PushedBy: string;
 }

@@ -12,6 +12,7 @@ import type { TLSInfo } from './node.ts';
 import type { Driver, Labels } from './service-spec.ts';
 import type { BackupState } from './volume.ts';
 
+export type * from './image.ts';
 export type * from './meta.ts';
 export type * from './node.ts';
 export type * from './service.ts';

@@ -17,6 +17,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `network-probes`: sends DNS queries and connections from its tasks' networks, and reads its host's firewall
  * - `volumes`: reports its engine's volumes, and checks them before a task starts
  * - `port-addresses`: publishes ports on single addresses of its host
+ * - `images`: pulls the images that the cluster keeps
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -26,6 +27,7 @@ export const agentCapabilities = [
   'network-probes',
   'volumes',
   'port-addresses',
+  'images',
 ] as const;
 export type AgentCapability = (typeof agentCapabilities)[number];
 

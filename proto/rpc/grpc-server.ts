@@ -14,7 +14,13 @@ import type { Admission } from './connection-admission.ts';
 import { loadPackage, type MethodsOf, maxMessageBytes, type ServiceName, windowBytes } from './grpc.ts';
 import { acceptedKeepalive, pingSilentClients } from './keepalive.ts';
 import { type Link, SocketLink } from './link.ts';
-import { chosenProtocol, linkVersionOf, linkVersions, transferProtocol } from './link-version.ts';
+import {
+  type BulkProtocol,
+  bulkProtocols,
+  chosenProtocol,
+  linkVersionOf,
+  linkVersions,
+} from './link-version.ts';
 import { contextOf, type NodeIdentity } from './tls-context.ts';
 
 /**
@@ -48,8 +54,8 @@ export interface RpcServer {
   addService<Name extends ServiceName>(name: Name, handlers: HandlersOf<Name>): void;
   /** Sets the handler of links that are opened to this port; without one they are closed. */
   acceptLinks(accept: (link: Link, call: AuthenticatedCall) => void, clock: Clock): void;
-  /** Sets the handler of connections for the data of volumes; without one they are closed. */
-  acceptTransfers(accept: (socket: TLSSocket, call: AuthenticatedCall) => void): void;
+  /** Sets the handler of connections for one kind of bulk data; without one they are closed. */
+  acceptBulk(protocol: BulkProtocol, accept: (socket: TLSSocket, call: AuthenticatedCall) => void): void;
   /** Listens on `host:port` (port 0: any); returns the port. */
   listen(address: string): Promise<number>;
   /** Uses this certificate, and verifies clients by these roots, for new connections from now on. */
@@ -101,15 +107,17 @@ export function createRpcServer(options: RpcServerOptions): RpcServer {
   });
   const links = new Set<TLSSocket>();
   let acceptLink: (socket: TLSSocket) => void = (socket) => socket.destroy();
-  let acceptTransfer = acceptLink;
+  const bulkHandlers = new Map<unknown, typeof acceptLink>(
+    bulkProtocols.map((protocol) => [protocol, acceptLink]),
+  );
   const acceptOther = (socket: TLSSocket): void => {
     links.add(socket);
     socket.on('close', () => links.delete(socket));
-    (socket.alpnProtocol === transferProtocol ? acceptTransfer : acceptLink)(socket);
+    (bulkHandlers.get(socket.alpnProtocol) ?? acceptLink)(socket);
   };
   return {
-    acceptTransfers(accept) {
-      acceptTransfer = (socket) => accept(socket, callOf(socket));
+    acceptBulk(protocol, accept) {
+      bulkHandlers.set(protocol, (socket) => accept(socket, callOf(socket)));
     },
     acceptLinks(accept, clock) {
       acceptLink = (socket) => {
@@ -156,7 +164,7 @@ export function createRpcServer(options: RpcServerOptions): RpcServer {
 }
 
 /**
- * Serves links, transfers and gRPC on one port. Connections without an application protocol count as HTTP/2: a stock
+ * Serves links, bulk data and gRPC on one port. Connections without an application protocol count as HTTP/2: a stock
  * Docker Engine offers none in its TLS handshakes after it has renewed its certificate (seen with 20.10.24).
  * Go's HTTP/2 server, which such engines expect, accepts that; Node's would close the connection.
  */
@@ -164,7 +172,8 @@ function routeProtocols(http2Server: Http2SecureServer, acceptOther: (socket: TL
   const http2Listeners = http2Server.listeners('secureConnection');
   http2Server.removeAllListeners('secureConnection');
   http2Server.on('secureConnection', (socket: TLSSocket) => {
-    if (linkVersionOf(socket.alpnProtocol) !== undefined || socket.alpnProtocol === transferProtocol) {
+    const isBulk = bulkProtocols.some((protocol) => protocol === socket.alpnProtocol);
+    if (isBulk || linkVersionOf(socket.alpnProtocol) !== undefined) {
       acceptOther(socket);
       return;
     }

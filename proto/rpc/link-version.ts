@@ -15,8 +15,11 @@ export const linkVersions: readonly number[] = [1, 2];
  */
 export const versionsOnly = 0;
 
-/** The application protocol of connections that carry the data of a volume (proto/volumes/transfer-connection.ts). */
+/** The application protocols of connections for bulk data (proto/bulk/connection.ts): that of volumes, and that of images. */
 export const transferProtocol = 'shoal-transfer/1';
+export const imageProtocol = 'shoal-images/1';
+export const bulkProtocols = [transferProtocol, imageProtocol] as const;
+export type BulkProtocol = (typeof bulkProtocols)[number];
 
 /** The application protocols that the opening side offers. */
 export function protocolsOf(versions: readonly number[]): string[] {
@@ -35,5 +38,5 @@ export function linkVersionOf(protocol: string | false | null): number | undefin
  */
 export function chosenProtocol(offered: readonly string[], versions: readonly number[]): string | undefined {
   const highestFirst = protocolsOf([...versions].sort((a, b) => b - a));
-  return [...highestFirst, transferProtocol, 'h2'].find((supported) => offered.includes(supported));
+  return [...highestFirst, ...bulkProtocols, 'h2'].find((supported) => offered.includes(supported));
 }

@@ -15,6 +15,10 @@ export interface ReplaceOptions {
   readonly mode?: number;
   /** False saves both flushes. The file then survives a killed process, but a power failure may leave it empty. */
   readonly flush?: boolean;
+  /** Also flushes while an AsyncIterable is written, so that no flush keeps the disk busy for long. */
+  readonly flushEveryBytes?: number;
+  /** Calls for the same path may overlap if they have different numbers. */
+  readonly writer?: number;
   /** Called as soon as the old content is gone, even if the directory can't be flushed afterwards. */
   readonly onReplaced?: () => void;
 }
@@ -31,9 +35,9 @@ export async function replaceFile(
     | readonly Uint8Array[]
     | AsyncIterable<Uint8Array>
     | ((file: FileHandle) => void),
-  { mode = 0o600, flush = true, onReplaced }: ReplaceOptions = {},
+  { mode = 0o600, flush = true, flushEveryBytes = Infinity, writer, onReplaced }: ReplaceOptions = {},
 ): Promise<void> {
-  const temporary = `${path}.shoal${temporarySuffix}`;
+  const temporary = `${path}.shoal${writer ?? ''}${temporarySuffix}`;
   // A file that is there already may have another mode, or be another user's link in a shared directory.
   await rm(temporary, { force: true });
   const file = await open(temporary, 'wx', mode);
@@ -41,7 +45,7 @@ export async function replaceFile(
     try {
       if (typeof content === 'function') content(file);
       else if (typeof content === 'object' && Symbol.asyncIterator in content)
-        for await (const piece of content) await file.writeFile(piece);
+        await writePieces(file, content, flushEveryBytes);
       else for (const piece of [content].flat()) await file.writeFile(piece);
       if (flush) await file.sync();
     } finally {
@@ -54,6 +58,21 @@ export async function replaceFile(
   }
   onReplaced?.();
   if (flush) await flushDirectory(dirname(path));
+}
+
+async function writePieces(
+  file: FileHandle,
+  pieces: AsyncIterable<Uint8Array>,
+  flushEveryBytes: number,
+): Promise<void> {
+  let unflushedBytes = 0;
+  for await (const piece of pieces) {
+    await file.writeFile(piece);
+    unflushedBytes += piece.length;
+    if (unflushedBytes < flushEveryBytes) continue;
+    unflushedBytes = 0;
+    await file.datasync();
+  }
 }
 
 /** Makes new and renamed entries of `directory` survive a power failure, where the system allows that. */

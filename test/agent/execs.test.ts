@@ -7,7 +7,7 @@ import { ExecDispatcher } from '../../manager/exec/exec-dispatcher.ts';
 import { dispatchThroughLeader, type ExecLeadership, registerExec } from '../../manager/exec/exec-service.ts';
 import { ExecSessions } from '../../manager/exec/exec-sessions.ts';
 import type { ExecOutput } from '../../manager/exec/task-exec.ts';
-import type { ExecCommand } from '../../proto/objects/exec-command.ts';
+import type { ExecCommand } from '../../proto/engine/exec-command.ts';
 import { asId, type NodeId, type TaskId } from '../../proto/objects/ids.ts';
 import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import { createRpcServer, type RpcServer } from '../../proto/rpc/grpc-server.ts';

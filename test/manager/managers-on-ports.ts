@@ -86,6 +86,7 @@ export class ManagersOnPorts {
       listenAddress: seat.address,
       advertiseAddress: seat.address,
       folder: join(this.folder, seat.nodeId),
+      blobFolder: this.blobFolder(seat),
       start,
       ...(seat.release && { release: seat.release }),
       clock: realClock,
@@ -95,6 +96,10 @@ export class ManagersOnPorts {
       onFailure: (error) => this.failures.push(error),
     });
     return seat.server;
+  }
+
+  blobFolder({ nodeId }: Seat): string {
+    return join(this.folder, `${nodeId}-images`, 'sha256');
   }
 
   /** A node of the cluster, in the store, with its certificate. */

@@ -14,6 +14,7 @@ import type {
   ContainerRequest,
   ContainerState,
   Engine,
+  EngineCopies,
   EngineDescription,
   EngineEvent,
   EngineLogLine,
@@ -62,6 +63,7 @@ export interface DockerEngineOptions {
 }
 
 export class DockerEngine implements Engine {
+  readonly copies: EngineCopies;
   readonly execs: DockerExecs;
   readonly meter: DockerStats;
   readonly pauses: DockerPauses | undefined;
@@ -88,6 +90,7 @@ export class DockerEngine implements Engine {
     this.#random = options.random;
     this.#log = options.log ?? silentLog;
     this.#images = new DockerImages(this.#api);
+    this.copies = this.#images;
     this.#puller = new ImagePuller(this.#images, options.clock, this.#log);
   }
 

@@ -1,7 +1,7 @@
 /** Runs commands in containers of a Docker Engine through its API. It keeps no state. */
 import type { Duplex } from 'node:stream';
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
-import type { ExecCommand } from '../../../proto/objects/exec-command.ts';
+import type { ExecCommand } from '../../../proto/engine/exec-command.ts';
 import type { EngineExecs } from '../engine.ts';
 
 export class DockerExecs implements EngineExecs {

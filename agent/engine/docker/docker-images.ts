@@ -1,7 +1,9 @@
 /** Inspects and pulls the images of a Docker Engine. image-puller.ts decides when an image is pulled. */
+
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { paddedRegistryAuth } from '../../../proto/images/references.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import type { EngineCopies } from '../engine.ts';
 import type { ImageStore } from '../image-puller.ts';
 import type { PresentImage } from '../pull-failures.ts';
 import { jsonLines } from '../stream-decoder.ts';
@@ -14,7 +16,7 @@ interface ImageAnswer {
   Descriptor?: { annotations?: Record<string, string> | null } | null;
 }
 
-export class DockerImages implements ImageStore {
+export class DockerImages implements ImageStore, EngineCopies {
   readonly #api: EngineClient;
   readonly #lookups = new Map<string, Promise<PresentImage | undefined>>();
 
@@ -72,6 +74,26 @@ export class DockerImages implements ImageStore {
       const message = errorDetail?.message || error;
       if (message) throw new ShoalError('not-found', message);
     }
+  }
+
+  async has(name: string): Promise<boolean> {
+    return (await this.find(name)) !== undefined;
+  }
+
+  async pullAs(
+    name: string,
+    { source, registryAuth }: { source: string; registryAuth: string },
+    signal: AbortSignal,
+  ): Promise<void> {
+    await this.fetch(source, registryAuth, signal, () => {});
+    const path = `/images/${encodeURIComponent(source)}`;
+    const colon = name.lastIndexOf(':');
+    await this.#api.post(`${path}/tag`, undefined, {
+      repo: name.slice(0, colon),
+      tag: name.slice(colon + 1),
+    });
+    // The image has another name by now, so this removes only the name. Nothing depends on its removal.
+    await this.#api.delete(path, { noprune: true }).catch(() => {});
   }
 
   async #inspect(image: string): Promise<PresentImage | undefined> {

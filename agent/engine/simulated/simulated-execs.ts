@@ -3,8 +3,8 @@
  * `exit N` exits with N, all others are not found (127). It never writes to a disk.
  */
 import { Duplex } from 'node:stream';
+import type { ExecCommand } from '../../../proto/engine/exec-command.ts';
 import { frame, streamNumbers } from '../../../proto/engine/stream-frames.ts';
-import type { ExecCommand } from '../../../proto/objects/exec-command.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { EngineExecs } from '../engine.ts';
 

@@ -7,10 +7,10 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
+import { forward } from '../../../proto/bulk/forward.ts';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
-import { forward } from '../../../proto/volumes/forward.ts';
 import { type Exit, failureOf, isDiskFull, runProgram, startProgram } from './programs.ts';
 
 /** rsync starts this in place of ssh. It connects rsync's pipes to file descriptor 3, and ends when that is closed. */

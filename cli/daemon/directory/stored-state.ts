@@ -2,7 +2,9 @@
  * Checks a data directory before the node opens any file in it, because opening a file may change it: whether this version
  * can read the files, and whether all that a node needs are there.
  */
+
 import { closeSync, existsSync, openSync, readdirSync, readSync, rmSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { managersFile, refuseNewerTaskStore, storedManagers } from '../../../agent/tasks/task-store.ts';
 import { openDisk } from '../../../manager/raft/log/file-disk.ts';
@@ -21,6 +23,8 @@ export function directoriesOf(dataDir: string) {
     raft: join(dataDir, 'raft'),
     certificates: join(dataDir, 'certificates'),
     agent: join(dataDir, 'agent'),
+    /** Below `images`, so that a disk of its own can be mounted there. */
+    blobs: join(dataDir, 'images', 'sha256'),
   };
 }
 
@@ -48,6 +52,11 @@ export function holdsLog(dataDir: string): boolean {
 /** A node that is not a manager must not keep the cluster's state, which includes its keys. */
 export function removeLog(dataDir: string): void {
   rmSync(directoriesOf(dataDir).raft, { recursive: true, force: true });
+}
+
+/** A worker serves no images. */
+export function removeBlobs(dataDir: string): Promise<void> {
+  return rm(directoriesOf(dataDir).blobs, { recursive: true, force: true });
 }
 
 /** host:port of the other managers that the node, itself the manager `nodeId`, last knew. */

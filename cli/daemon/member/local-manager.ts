@@ -34,6 +34,7 @@ export function startManager(node: LocalNode, start: ManagerStart): Promise<Mana
     advertiseAddress,
     gossipAddress: node.gossipAddress ?? `${hostOf(advertiseAddress)}:${gossipPort}`,
     folder: directoriesOf(node.dataDir).raft,
+    blobFolder: directoriesOf(node.dataDir).blobs,
     clock,
     random,
     log,

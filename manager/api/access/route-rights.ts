@@ -1,4 +1,5 @@
 /** The right that each route needs, and whether a caller has it. Pure. A route that is not listed is for admins. */
+import { clusterHost } from '../../../proto/images/cluster-images.ts';
 import type { Caller } from '../../../proto/objects/access.ts';
 import { missingGrant, needsRole } from '../../model/access/change-rights.ts';
 
@@ -48,6 +49,13 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'POST /swarm/volumes/host-paths': 'deploy',
   'POST /swarm/volumes/of-images': 'deploy',
   'POST /swarm/volumes/of-images/pull': 'deploy',
+
+  'GET /swarm/images': 'view',
+  'POST /swarm/images': 'deploy',
+  'POST /swarm/images/missing': 'deploy',
+  'PUT /swarm/images/blobs/:digest': 'deploy',
+  'DELETE /swarm/images': 'deploy',
+  [`GET /distribution/${clusterHost}/*name/json`]: 'view',
 
   'GET /nodes': 'view',
   'GET /nodes/:id': 'view',
@@ -128,7 +136,7 @@ export const routeRights: Readonly<Record<string, Right>> = {
 
 /** Parameters have no # and no backslash, with which express would read another path than the one checked here. */
 const patterns = Object.entries(routeRights).map(([route, right]) => ({
-  pattern: new RegExp(`^${route.replace(/:\w+/, '([^/#\\\\]+)')}/?$`),
+  pattern: new RegExp(`^${route.replace(/:\w+/, '([^/#\\\\]+)').replace(/\*\w+/, '[^#\\\\]+')}/?$`),
   right,
 }));
 
@@ -181,7 +189,7 @@ export function isChange(method: string, path: string): boolean {
   if (['GET', 'HEAD', 'OPTIONS'].includes(method)) return false;
   if (/^\/nodes\/[^/]+\/prune-images\/?$/.test(path)) return true;
   // These only change the store, and their records are in their log entries.
-  if (/^\/(services|stacks|secrets|configs|nodes|users)\//.test(path)) return false;
+  if (/^\/((services|stacks|secrets|configs|nodes|users)\/|swarm\/images)/.test(path)) return false;
   return !/^\/(exec\/[^/]+\/(start|resize)|containers\/[^/]+\/(resize|wait)|auth|swarm\/volumes\/(host-paths|of-images))$/.test(
     path,
   );

@@ -116,7 +116,7 @@ function deployPlanner(host: ApiHost, request: Request): (cluster: ManagedCluste
         by: authorOf(request, cluster),
         now: host.clock.now(),
         newId: idMaker(host),
-        check: stackObjectChecks(cluster.store),
+        check: stackObjectChecks(cluster.store, request.method === 'POST'),
       },
     );
     const warnings = [

@@ -33,6 +33,7 @@ import {
   serviceOption,
 } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { requireStoredImage } from '../../model/images/image-use.ts';
 import { describePortConflict } from '../../model/networks/conflicts.ts';
 import { ingressNetwork } from '../../model/networks/network-attachment.ts';
 import { requirePortAddresses } from '../../model/networks/port-addresses.ts';
@@ -76,6 +77,7 @@ export function acceptServiceSpec(view: View, spec: ServiceSpec, self?: ServiceI
   const accepted = storedSpec(spec);
   checkServiceShape(accepted);
   checkAllowed(view, accepted);
+  requireStoredImage(view, accepted);
   checkPublished(view, accepted, self);
   const { TaskTemplate } = accepted;
   checkReferences(view, TaskTemplate);

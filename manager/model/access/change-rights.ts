@@ -3,6 +3,7 @@
  * so the same rules hold for every route. Functions return the reason of a refusal, or undefined.
  */
 
+import { isClusterImage } from '../../../proto/images/cluster-images.ts';
 import { registryOf } from '../../../proto/images/references.ts';
 import type { Caller } from '../../../proto/objects/access.ts';
 import {
@@ -16,6 +17,7 @@ import {
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { withoutOldCopySuffix } from '../../../proto/volumes/copy-names.ts';
 import type { Change } from '../change.ts';
+import { imagesFor, revisionsWith } from '../images/image-use.ts';
 import { networkOfTarget } from '../networks/network-attachment.ts';
 import { withoutNumber } from '../services/config-secret-versions.ts';
 import { referencesOf } from '../services/object-references.ts';
@@ -99,7 +101,11 @@ function refusalOfChange(view: View, caller: Caller, change: Change): string | u
   if (refusal !== undefined) return refusal;
   if (kind === 'service') {
     const { Spec } = after as Service;
-    return refusalOfService(view, caller, Spec) ?? refusalOfCredentials(before as Service | undefined, Spec);
+    return (
+      refusalOfService(view, caller, Spec) ??
+      refusalOfImage(view, caller, Spec) ??
+      refusalOfCredentials(before as Service | undefined, Spec)
+    );
   }
   if (kind === 'network')
     return missingGrant(caller, `network ${name}`, hostAccessOfNetwork((after as Network).Spec));
@@ -134,13 +140,23 @@ function refusalOfService(view: View, caller: Caller, spec: ServiceSpec): string
   return missingGrant(caller, `service ${spec.Name}`, needsOf(view, caller, spec));
 }
 
+/** An image that the cluster keeps is the caller's if one of the caller's stacks has pushed it, or has been given it. */
+function refusalOfImage(view: View, caller: Caller, spec: ServiceSpec): string | undefined {
+  const images = imagesFor(view, spec.TaskTemplate.ContainerSpec.Image);
+  const [image] = images;
+  if (!image || images.some((one) => hasStack(caller, stackOf(view, 'image', one)))) return undefined;
+  if (revisionsWith(view, image).some((one) => hasStack(caller, stackOf(view, 'revision', one))))
+    return undefined;
+  return `image ${image.Spec.Name} is not in a stack of user ${caller.Name}: push it with \`shoal image push --stack ${caller.Stacks[0]}\``;
+}
+
 /** `{}` in base64, which the docker CLI sends when it has no credentials. */
 const noCredentials = 'e30=';
 
 /** An update inherits the stored credentials, perhaps an admin's. Nodes would send them to the new image's registry. */
 function refusalOfCredentials(before: Service | undefined, spec: ServiceSpec): string | undefined {
   const { Image, PullOptions } = spec.TaskTemplate.ContainerSpec;
-  if (!PullOptions || PullOptions.RegistryAuth === noCredentials) return undefined;
+  if (!PullOptions || PullOptions.RegistryAuth === noCredentials || isClusterImage(Image)) return undefined;
   const registries = [before?.Spec, before?.PreviousSpec]
     .flatMap((stored) => stored?.TaskTemplate.ContainerSpec ?? [])
     .filter((stored) => stored.PullOptions?.RegistryAuth === PullOptions.RegistryAuth)

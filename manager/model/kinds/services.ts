@@ -1,5 +1,6 @@
 /** The stored kinds of services: the service, its revisions and its tasks. */
 
+import { storedReferenceOf } from '../../../proto/images/cluster-images.ts';
 import { hasPortAddresses } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort, needsIngress, portKey } from '../../../proto/networks/published-ports.ts';
 import type { Service, ServiceMode, ServiceRevision, Task } from '../../../proto/objects/objects.ts';
@@ -84,7 +85,11 @@ function serviceEvent(before: Service, after: Service): Attributes | undefined {
 
 export const revision: StoredKind<ServiceRevision> = {
   since: 1,
-  indexes: { service: by(['ServiceID'], ({ ServiceID }) => [ServiceID]) },
+  indexes: {
+    service: by(['ServiceID'], ({ ServiceID }) => [ServiceID]),
+    /** Only images that the cluster keeps. */
+    image: by(['Spec'], ({ Spec }) => some(storedReferenceOf(Spec.TaskTemplate.ContainerSpec?.Image ?? ''))),
+  },
   uniqueName: false,
   access: {
     seenBy: 'view',

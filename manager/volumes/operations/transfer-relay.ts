@@ -6,16 +6,14 @@
 
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
+import { serveConnection, writeLine } from '../../../proto/bulk/connection.ts';
+import { forward } from '../../../proto/bulk/forward.ts';
 import type { VolumeOperation } from '../../../proto/objects/volume.ts';
-import { asShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
-import { type Clock, within } from '../../../proto/runtime/runtime.ts';
-import { forward } from '../../../proto/volumes/forward.ts';
-import { readLine, transferKeepaliveMs, writeLine } from '../../../proto/volumes/transfer-connection.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Clock } from '../../../proto/runtime/runtime.ts';
 import type { Commit } from '../../model/store-event.ts';
 import type { View } from '../../model/view.ts';
 import { volumesOfOperation } from '../../model/volumes/operations.ts';
-
-const helloTimeoutMs = 10_000;
 
 export interface TransferRelayOptions {
   readonly store: View & { onCommit(listener: (commit: Commit) => void): () => void };
@@ -38,26 +36,14 @@ export class TransferRelay {
   }
 
   /** Serves a connection. `nodeOf` returns the node that its certificate names, or throws. */
-  async accept(socket: Socket, nodeOf: () => string): Promise<void> {
-    socket.allowHalfOpen = false;
-    socket.setNoDelay(true).setKeepAlive(true, transferKeepaliveMs);
-    socket.on('error', () => {});
-    try {
-      const nodeId = nodeOf();
-      const hello = await within(this.#options.clock, helloTimeoutMs, readLine(socket));
-      if (!hello) throw new ShoalError('timeout', 'the node did not name its transfer');
+  accept(socket: Socket, nodeOf: () => string): Promise<void> {
+    return serveConnection(socket, this.#options.clock, nodeOf, async (hello, nodeId) => {
       const operation = await this.#operationFor(String(hello.operation), nodeId);
       if (socket.destroyed) return;
       this.#closeWith(operation.ID, socket);
       if (operation.Kind === 'move') this.#pair(operation.ID, String(hello.id), nodeId, socket);
       else this.#passToClient(operation.ID, socket);
-    } catch (error) {
-      const { code, message } = asShoalError(error);
-      writeLine(socket, { code, message });
-      socket.end().resume();
-      const timer = this.#options.clock.after(helloTimeoutMs, () => socket.destroy());
-      socket.on('close', () => timer.cancel());
-    }
+    });
   }
 
   /** Calls `connected` with the node's connection for an import or export, once. The result stops the waiting. */

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import type { ContainerRequest, EngineEvent } from '../../../agent/engine/engine.ts';
 import { runHealthCheck } from '../../../agent/engine/health-check.ts';
 import { realClock } from '../../../cli/runtime.ts';
-import type { ExecCommand } from '../../../proto/objects/exec-command.ts';
+import type { ExecCommand } from '../../../proto/engine/exec-command.ts';
 import { type ErrorCode, isShoalError } from '../../../proto/runtime/errors.ts';
 import type { EngineUnderTest } from './engine-under-test.ts';
 import { volumeCompliance } from './volume-compliance.ts';

@@ -3,6 +3,8 @@
  * HTTP over a unix socket.
  */
 
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
 import fs from 'node:fs';
 import http from 'node:http';
 import os from 'node:os';
@@ -22,10 +24,15 @@ import type {
 import { listen } from '../../../manager/api/listeners.ts';
 import { createApi } from '../../../manager/api/server.ts';
 import { ExecSessions } from '../../../manager/exec/exec-sessions.ts';
+import { BlobFiles } from '../../../manager/images/blob-files.ts';
+import { BlobCopies } from '../../../manager/images/copies.ts';
+import type { DiskSpace } from '../../../manager/images/disk-reserve.ts';
+import { LocalBlobs } from '../../../manager/images/images.ts';
 import type { LogEntry } from '../../../manager/logs/log-cursor.ts';
 import type { LogQuery } from '../../../manager/logs/reader.ts';
 import { Maintenance } from '../../../manager/maintenance/maintenance.ts';
 import { type Change, type Entry, encodeEntry, newMeta } from '../../../manager/model/change.ts';
+import { imagesForApi } from '../../../manager/port/cluster-for-api.ts';
 import { preview } from '../../../manager/preview.ts';
 import { changesOfMoves, movesOf } from '../../../manager/scheduler/rebalance.ts';
 import { Store } from '../../../manager/store/store.ts';
@@ -114,6 +121,9 @@ export class TestHost implements ApiHost {
   logFailure: Error | undefined;
   lastLogRequest: LogQuery | undefined;
   engineFacts: EngineFacts | undefined;
+  /** Created with the first blob; TestApi removes it. */
+  readonly blobFolder = path.join(os.tmpdir(), `shoal-blobs-${randomUUID()}`);
+  disk: DiskSpace = { totalBytes: 100 * 2 ** 30, freeBytes: 50 * 2 ** 30, freeInodes: Infinity };
   #state: Membership;
 
   constructor() {
@@ -228,6 +238,14 @@ export class TestHost implements ApiHost {
 
   #cluster(): ManagedCluster {
     const host = this;
+    const { store, nodeId, clock, log } = this;
+    const blobs = new LocalBlobs({
+      ...{ store, nodeId, clock, log },
+      files: new BlobFiles(this.blobFolder, async () => this.disk),
+      readBarrier: () => Promise.resolve(),
+      members: () => [{ nodeId, address: '10.0.0.1:2377', isLearner: false, isActive: true }],
+      identity: () => assert.fail('the only manager calls no other'),
+    });
     return {
       store: this.store,
       nodeId: this.nodeId,
@@ -261,6 +279,7 @@ export class TestHost implements ApiHost {
         // No node connects to this host.
         expect: () => () => {},
       },
+      images: imagesForApi({ blobs, copies: new BlobCopies(blobs) }),
       usage: async (ids) => ({ ...this.usage.read(ids, this.clock.monotonicMs()), period_ms: 60_000 }),
       dataPlanes: {
         programmed: () => (this.refusal ? Promise.reject(this.refusal) : Promise.resolve(this.programmed)),
@@ -377,7 +396,8 @@ export class TestApi {
 
   async close(): Promise<void> {
     await this.#closeListener();
-    fs.rmSync(this.#folder, { recursive: true, force: true });
+    for (const folder of [this.#folder, this.host.blobFolder])
+      fs.rmSync(folder, { recursive: true, force: true });
   }
 
   get(url: string): Promise<Answer> {

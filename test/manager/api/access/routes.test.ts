@@ -92,8 +92,8 @@ describe('access: routes', function () {
   it('no route that changes something is open to the role view, and none that changes the cluster to deploy', () => {
     for (const [route, right] of Object.entries(routeRights)) {
       if (!route.startsWith('GET')) assert.doesNotMatch(right, /^view/, route);
-      // Volumes belong to stacks.
-      if (/^(POST|DELETE) \/(swarm(?!\/volumes\/)|nodes|users)|unlockkey|audit/.test(route))
+      // Volumes and images belong to stacks.
+      if (/^(POST|DELETE) \/(swarm(?!\/volumes\/|\/images)|nodes|users)|unlockkey|audit/.test(route))
         assert.equal(right, 'admin', route);
     }
   });
@@ -131,7 +131,9 @@ describe('access: routes', function () {
     const client = await cluster.user({ Stacks: ['shop'] });
     for (const { route, status, body } of await callAll(client, 'bank')) {
       assert.ok(!hasPassword(body, 'bank'), route);
-      if (route.includes(':') && !route.includes('/nodes/')) assert.equal(status, 403, `${route}: ${body}`);
+      // A blob belongs to no stack. The tests of images check who may use one.
+      if (/:(?!digest)/.test(route) && !route.includes('/nodes/'))
+        assert.equal(status, 403, `${route}: ${body}`);
     }
     assert.equal((await client.post('/tasks/bank_web.1/exec', { Cmd: ['sh'] })).status, 403);
     const headers = { Connection: 'Upgrade', Upgrade: 'tcp' };

@@ -29,6 +29,7 @@ import type { Task, Volume } from '../../../../proto/objects/objects.ts';
 import { requireRole } from '../../../../proto/rpc/caller-identity.ts';
 import type { NodeIdentity } from '../../../../proto/rpc/grpc.ts';
 import { createRpcServer, type RpcServer } from '../../../../proto/rpc/grpc-server.ts';
+import { transferProtocol } from '../../../../proto/rpc/link-version.ts';
 import { asShoalError, ShoalError } from '../../../../proto/runtime/errors.ts';
 import { silentLog, untilAborted } from '../../../../proto/runtime/runtime.ts';
 import { DirectoryEngine, runningContainer } from '../../../agent/volumes/transfer/directory-engine.ts';
@@ -166,7 +167,7 @@ export class TransferCluster {
     const { store } = this.world;
     const relay = new TransferRelay({ store, readBarrier: async () => {}, clock });
     this.#server = createRpcServer({ credentials: this.nodes[2]!.identity });
-    this.#server.acceptTransfers((socket, call) => {
+    this.#server.acceptBulk(transferProtocol, (socket, call) => {
       this.onConnection(socket);
       void relay.accept(socket, () => requireRole(call, 'worker', 'manager').nodeId);
     });

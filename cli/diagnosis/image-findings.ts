@@ -1,0 +1,22 @@
+/** Images of the cluster whose layers are lost, or would be with one more manager. Pure. */
+import type { ListedImage } from '../../proto/api/images.ts';
+import { pushAgain } from '../../proto/images/manifest.ts';
+import { type Finding, someOf } from './finding.ts';
+
+/** Images that only a rollback needs are left out, because nobody can build them again. */
+export function imageFindings(images: readonly ListedImage[]): Finding[] {
+  return images.flatMap(({ Name, Copies, Services, IsTagged }) => {
+    if (!Copies || (Services.length === 0 && !IsTagged)) return [];
+    const { Complete, Incomplete, Unknown } = Copies;
+    const where = `image ${Name}`;
+    if (Complete === 0) {
+      const consequence = Services.length > 0 ? `, so ${someOf(Services)} can't start on other nodes` : '';
+      const what = `no manager ${Unknown > 0 ? 'that answers ' : ''}has all its layers${consequence}`;
+      return [{ where, what, remedy: pushAgain(Name) }];
+    }
+    if (Complete > 1 || Incomplete === 0) return [];
+    const remedy =
+      'a new manager needs some time to fetch them; otherwise look for a full disk in the log of shoald on the other managers';
+    return [{ where, what: 'only one manager has all its layers', remedy }];
+  });
+}

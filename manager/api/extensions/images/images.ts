@@ -1,0 +1,114 @@
+/** /swarm/images: the images that the cluster keeps. In: the requests of proto/api/images.ts. Out: their responses. */
+import { type Request, Router } from 'express';
+import { z } from 'zod';
+import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
+import type { ImagePush, ListedImage, MissingBlobsRequest } from '../../../../proto/api/images.ts';
+import { clusterHost, clusterNameOf, isDigest } from '../../../../proto/images/cluster-images.ts';
+import { blobsOf, manifestOf, manifestType, pushAgain } from '../../../../proto/images/manifest.ts';
+import type { Caller } from '../../../../proto/objects/access.ts';
+import type { Image } from '../../../../proto/objects/objects.ts';
+import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { hasStack } from '../../../model/access/ownership.ts';
+import { removalChanges } from '../../../model/images/image-changes.ts';
+import { imagesFor, referenceOf, taggedImage, usersOfImage } from '../../../model/images/image-use.ts';
+import { stackByLabel } from '../../../model/kinds/kind.ts';
+import type { View } from '../../../model/view.ts';
+import type { ApiHost } from '../../api-host.ts';
+import { commit, jsonBody, managedCluster, query, scopeOf, strictFlag } from '../../http/request.ts';
+import { check } from '../../validation/fields.ts';
+import { missingBlobs, storeImage } from './push.ts';
+
+const digest = z.string().refine(isDigest, 'write sha256: and 64 hex digits');
+const missingSchema = z.strictObject({ Digests: z.array(digest).max(1000) });
+const pushSchema = z.strictObject({
+  Name: z.string(),
+  Stack: z.string().optional(),
+  Config: digest,
+  IsTagged: z.boolean(),
+});
+
+export function imageRoutes(host: ApiHost): Router {
+  const routes = Router();
+  routes.get('/swarm/images', async (request, response) => {
+    const { store, images } = await managedCluster(host, request);
+    const copiesOf =
+      strictFlag(request, 'copies') && store.count('image') > 0 && (await images.countCopies());
+    const { caller } = scopeOf(request);
+    const entryOf = (image: Image) => ({
+      ...listed(store, caller, image),
+      ...(copiesOf && { Copies: copiesOf(image) }),
+    });
+    response.json(store.list('image').map(entryOf));
+  });
+  routes.post('/swarm/images/missing', async (request, response) => {
+    const { Digests } = check<MissingBlobsRequest>(missingSchema, jsonBody(request), 'the request');
+    response.json({ Missing: await missingBlobs(host, request, Digests) });
+  });
+  routes.post('/swarm/images', async (request, response) => {
+    const push = check<ImagePush>(pushSchema, jsonBody(request), 'the request');
+    const { view, image } = await storeImage(host, request, response, { ...push, Name: nameIn(push.Name) });
+    response.json(listed(view, scopeOf(request).caller, image));
+  });
+  routes.delete('/swarm/images', async (request, response) => {
+    response.json(await retryOnConflict(() => remove(host, request)));
+  });
+  routes.get(`/distribution/${clusterHost}/*name/json`, async (request, response) => {
+    const { store } = await managedCluster(host, request);
+    const given = `${clusterHost}/${(request.params.name as string[]).join('/')}`;
+    const name = nameIn(given);
+    const image = given.includes('@') ? imagesFor(store, given)[0] : taggedImage(store, name);
+    if (!image) throw new ShoalError('not-found', `the cluster keeps no image ${name}: ${pushAgain(name)}`);
+    response.json({
+      Descriptor: { mediaType: manifestType, digest: image.Digest, size: manifestOf(image).length },
+      Platforms: [{ architecture: image.Platform.Architecture, os: image.Platform.OS }],
+    });
+  });
+  return routes;
+}
+
+function nameIn(text: string): string {
+  const name = clusterNameOf(text);
+  if (name !== undefined) return name;
+  throw new ShoalError(
+    'invalid-argument',
+    `${JSON.stringify(text)} is not the name of an image: write it in lower case, such as shop/web:1.2`,
+  );
+}
+
+function listed(view: View, caller: Caller, image: Image): ListedImage {
+  const { Spec, Digest, Platform, Volumes, PushedAt, PushedBy } = image;
+  const Stack = stackByLabel(image);
+  const IsTagged = taggedImage(view, Spec.Name)?.ID === image.ID;
+  return {
+    Name: Spec.Name,
+    Digest,
+    Reference: referenceOf(image),
+    ...(Stack !== undefined && { Stack }),
+    Platform,
+    Volumes,
+    Size: blobsOf(image).reduce((sum, { Size }) => sum + Size, 0),
+    PushedAt,
+    IsTagged,
+    IsDefault: IsTagged && (PushedBy === '' || (caller.Role !== 'admin' && PushedBy === caller.Name)),
+    ...usersOfImage(view, image),
+  };
+}
+
+/** A name with a digest stands for that image alone. */
+async function remove(host: ApiHost, request: Request) {
+  const cluster = await managedCluster(host, request);
+  const given = query(request, 'name');
+  const name = nameIn(given);
+  const images = cluster.store
+    .find('image', 'name', name)
+    .filter((image) => !given.includes('@') || given.endsWith(`@${image.Digest}`))
+    .filter((image) => hasStack(scopeOf(request).caller, stackByLabel(image)));
+  if (images.length === 0)
+    throw new ShoalError(
+      'not-found',
+      `the cluster keeps no image ${given}: \`shoal image ls\` lists its images`,
+    );
+  const { answer, changes } = removalChanges(cluster.store, images);
+  if (changes.length > 0) await commit(cluster, changes);
+  return answer;
+}

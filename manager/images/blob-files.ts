@@ -1,0 +1,148 @@
+/** The blobs on this manager's disk, each in a file that is named by its digest. A file that exists was complete and right. */
+import { createHash } from 'node:crypto';
+import { mkdir, open, readdir, rm, stat, statfs } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { isDigest } from '../../proto/images/cluster-images.ts';
+import type { ImageBlob } from '../../proto/objects/image.ts';
+import { countDeadBytes } from '../../proto/runtime/dead-buffers.ts';
+import { flushDirectory, replaceFile, temporarySuffix } from '../../proto/runtime/durable-file.ts';
+import { ShoalError } from '../../proto/runtime/errors.ts';
+import { type DiskSpace, lackOfSpace } from './disk-reserve.ts';
+
+const pieceBytes = 256 * 1024;
+/**
+ * The free space is checked and the file is flushed at this distance. Others fill the disk too, and one flush of a large
+ * file would hold up those of the Raft log.
+ */
+const stepBytes = 16 * 2 ** 20;
+
+export class BlobFiles {
+  readonly #directory: string;
+  readonly #measure: (directory: string) => Promise<DiskSpace>;
+  /** What the writes under way have yet to write. */
+  #pendingBytes = 0;
+  #writes = 0;
+
+  /** `directory` is created with the first blob. */
+  constructor(directory: string, measure = spaceOf) {
+    this.#directory = directory;
+    this.#measure = measure;
+  }
+
+  /** Removes what interrupted writes have left. No write may be under way. Errors show when blobs are used. */
+  async removeIncomplete(): Promise<void> {
+    const names = (await this.#names().catch(() => [])).filter((name) => name.endsWith(temporarySuffix));
+    await Promise.allSettled(names.map((name) => rm(join(this.#directory, name))));
+  }
+
+  async digests(): Promise<string[]> {
+    return (await this.#names()).map((name) => `sha256:${name}`).filter(isDigest);
+  }
+
+  /** Undefined when there is no such blob. */
+  async sizeOf(digest: string): Promise<number | undefined> {
+    return (await stat(this.#pathOf(digest)).catch(ignoreMissing))?.size;
+  }
+
+  /** Throws 'disk-full' before the reserve is used, and 'invalid-argument' when the bytes are not those of `blob`. */
+  async write({ Digest, Size }: ImageBlob, pieces: AsyncIterable<Uint8Array>): Promise<void> {
+    const path = this.#pathOf(Digest);
+    if (await mkdir(this.#directory, { recursive: true, mode: 0o700 })) {
+      await flushDirectory(dirname(this.#directory));
+      await flushDirectory(dirname(dirname(this.#directory)));
+    }
+    const left = { bytes: Size };
+    this.#pendingBytes += Size;
+    this.#writes += 1;
+    try {
+      const options = { writer: this.#writes, flushEveryBytes: stepBytes };
+      await replaceFile(path, this.#checked(Digest, left, pieces), options);
+    } finally {
+      this.#pendingBytes -= left.bytes;
+    }
+  }
+
+  /**
+   * Throws 'not-found' at once. A blob that is read from its start is checked: when it is damaged, it is removed and
+   * 'corrupted' is thrown in place of its last piece.
+   */
+  async read(digest: string, offset = 0): Promise<AsyncGenerator<Buffer>> {
+    const size = await this.sizeOf(digest);
+    if (size === undefined) throw new ShoalError('not-found', `this manager lacks blob ${digest}`);
+    return this.#pieces(digest, offset, size);
+  }
+
+  remove(digest: string): Promise<void> {
+    return rm(this.#pathOf(digest), { force: true });
+  }
+
+  async *#checked(digest: string, left: { bytes: number }, pieces: AsyncIterable<Uint8Array>) {
+    const hash = createHash('sha256');
+    const wrong = (what: string) => new ShoalError('invalid-argument', `the data of blob ${digest} ${what}`);
+    await this.#requireSpace();
+    let uncheckedBytes = 0;
+    for await (const piece of pieces) {
+      if (piece.length > left.bytes) throw wrong('is longer than its size');
+      left.bytes -= piece.length;
+      this.#pendingBytes -= piece.length;
+      hash.update(piece);
+      yield piece;
+      uncheckedBytes += piece.length;
+      if (uncheckedBytes < stepBytes) continue;
+      uncheckedBytes = 0;
+      await this.#requireSpace();
+    }
+    if (left.bytes > 0) throw wrong('is shorter than its size');
+    if (`sha256:${hash.digest('hex')}` !== digest) throw wrong('has another digest');
+  }
+
+  async *#pieces(digest: string, offset: number, size: number): AsyncGenerator<Buffer> {
+    const hash = offset === 0 ? createHash('sha256') : undefined;
+    const file = await open(this.#pathOf(digest));
+    try {
+      for (let at = offset, isLast = false; !isLast; ) {
+        const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(pieceBytes), 0, pieceBytes, at);
+        const piece = buffer.subarray(0, bytesRead);
+        countDeadBytes(pieceBytes);
+        hash?.update(piece);
+        at += bytesRead;
+        isLast = at >= size || bytesRead === 0;
+        if (isLast && hash && `sha256:${hash.digest('hex')}` !== digest) {
+          await this.remove(digest);
+          throw new ShoalError('corrupted', `${this.#pathOf(digest)} was damaged, and has been removed`);
+        }
+        yield piece;
+      }
+    } finally {
+      await file.close();
+    }
+  }
+
+  async #requireSpace(): Promise<void> {
+    const lack = lackOfSpace(await this.#measure(this.#directory), this.#pendingBytes);
+    if (lack === undefined) return;
+    throw new ShoalError(
+      'disk-full',
+      `the disk of ${dirname(this.#directory)} ${lack}: free some space there, or remove images with \`shoal image rm\``,
+    );
+  }
+
+  async #names(): Promise<string[]> {
+    return (await readdir(this.#directory).catch(ignoreMissing)) ?? [];
+  }
+
+  #pathOf(digest: string): string {
+    if (!isDigest(digest)) throw new ShoalError('invalid-argument', 'a digest is sha256: and 64 hex digits');
+    return join(this.#directory, digest.slice('sha256:'.length));
+  }
+}
+
+async function spaceOf(directory: string): Promise<DiskSpace> {
+  const { bsize, blocks, bavail, files, ffree } = await statfs(directory);
+  return { totalBytes: blocks * bsize, freeBytes: bavail * bsize, freeInodes: files > 0 ? ffree : Infinity };
+}
+
+function ignoreMissing(error: NodeJS.ErrnoException): undefined {
+  if (error.code !== 'ENOENT') throw error;
+  return undefined;
+}

@@ -1,0 +1,125 @@
+/** Has other managers copy blobs, for a push and before a demotion, and counts the copies of images. */
+import type { ListedImage } from '../../proto/api/images.ts';
+import { askManager } from '../../proto/images/blob-requests.ts';
+import { blobsOf } from '../../proto/images/manifest.ts';
+import { asId, type NodeId } from '../../proto/objects/ids.ts';
+import type { Image, ImageBlob } from '../../proto/objects/image.ts';
+import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { withTimeout } from '../../proto/runtime/runtime.ts';
+import type { ImageMember, LocalBlobs } from './images.ts';
+
+const listTimeoutMs = 3_000;
+const handOverRetryMs = 10_000;
+
+export type Copies = NonNullable<ListedImage['Copies']>;
+
+export class BlobCopies {
+  readonly #local: LocalBlobs;
+  /** By the node that is to leave the managers. `endMs` is absent while its blobs are being copied. */
+  readonly #handOvers = new Map<string, { readonly endMs?: number; readonly isDone?: boolean }>();
+
+  constructor(local: LocalBlobs) {
+    this.#local = local;
+  }
+
+  /** Resolves when a majority of the voters has `blobs`, which this manager has. The others continue to fetch them. */
+  replicate(blobs: readonly ImageBlob[], signal: AbortSignal): Promise<void> {
+    const { members, nodeId } = this.#local.options;
+    const from = members().find((member) => member.nodeId === nodeId)?.address ?? '';
+    const voters = members().filter(({ isLearner }) => !isLearner);
+    return this.#atMajority(voters, async (member) => {
+      if (member.nodeId !== nodeId) await this.#fetchAt(member, blobs, from, signal);
+    });
+  }
+
+  /** Asks all managers once. The result counts the copies of an image. */
+  async count(): Promise<(image: Image) => Copies> {
+    const lists = await Promise.all(this.#local.options.members().map((member) => this.#digestsAt(member)));
+    return (image) => {
+      const known = lists.filter((list) => list !== undefined);
+      const Complete = known.filter((list) => blobsOf(image).every(({ Digest }) => list.has(Digest))).length;
+      return { Complete, Incomplete: known.length - Complete, Unknown: lists.length - known.length };
+    };
+  }
+
+  /**
+   * For the leader: whether a manager can leave without taking blobs with it that the others lack. If not, they are
+   * copied, and a later call says yes. A manager that does not answer can't help, and is not waited for.
+   */
+  mayLeave(nodeId: string): boolean {
+    const { store, members, clock, log } = this.#local.options;
+    const leaving = members().find((member) => member.nodeId === nodeId);
+    if (store.count('image') === 0 || !leaving?.isActive) return true;
+    const last = this.#handOvers.get(nodeId);
+    if (last && (last.endMs === undefined || clock.monotonicMs() - last.endMs < handOverRetryMs))
+      return last.isDone === true;
+    const end = (isDone: boolean) => this.#handOvers.set(nodeId, { endMs: clock.monotonicMs(), isDone });
+    this.#handOvers.set(nodeId, {});
+    this.#handOver(leaving).then(
+      () => end(true),
+      (error) => {
+        log.warn(
+          { node: this.#nameOf(leaving), reason: messageOf(error) },
+          'this node stays a manager until the other managers have the layers of all images',
+        );
+        end(false);
+      },
+    );
+    return false;
+  }
+
+  async #handOver(leaving: ImageMember): Promise<void> {
+    const { store, members } = this.#local.options;
+    const held = await this.#digestsAt(leaving);
+    const staying = members().filter(({ nodeId, isLearner }) => nodeId !== leaving.nodeId && !isLearner);
+    if (!held || staying.length === 0) return;
+    await this.#atMajority(staying, async (member) => {
+      for (const image of store.list('image')) {
+        const blobs = blobsOf(image).filter(({ Digest }) => held.has(Digest));
+        await this.#fetchAt(member, blobs, leaving.address);
+      }
+    });
+  }
+
+  async #fetchAt(member: ImageMember, blobs: readonly ImageBlob[], from: string, signal?: AbortSignal) {
+    if (member.nodeId === this.#local.options.nodeId) await this.#local.obtain(blobs, from);
+    else await askManager(member.address, 'fetch', { blobs, from }, this.#local.connection(signal));
+  }
+
+  /** Undefined when the manager does not answer. */
+  async #digestsAt({ nodeId, address }: ImageMember): Promise<Set<string> | undefined> {
+    const { options } = this.#local;
+    if (nodeId === options.nodeId) return new Set(await options.files.digests());
+    const ask = (signal: AbortSignal) => askManager(address, 'list', {}, this.#local.connection(signal));
+    return withTimeout(options, listTimeoutMs, 'no answer', ask).then(
+      ({ digests }) => new Set(digests),
+      () => undefined,
+    );
+  }
+
+  #atMajority(members: readonly ImageMember[], work: (member: ImageMember) => Promise<void>): Promise<void> {
+    const needed = Math.floor(members.length / 2) + 1;
+    return new Promise((resolve, reject) => {
+      const failures: string[] = [];
+      let done = 0;
+      for (const member of members) {
+        work(member).then(
+          () => {
+            done += 1;
+            if (done === needed) resolve();
+          },
+          (error) => {
+            failures.push(`${this.#nameOf(member)}: ${messageOf(error)}`);
+            if (members.length - failures.length >= needed) return;
+            const what = `${needed} of ${members.length} managers must have the layers, and too few could store them`;
+            reject(new ShoalError('unavailable', [what, ...failures].join('\n')));
+          },
+        );
+      }
+    });
+  }
+
+  #nameOf({ nodeId }: ImageMember): string {
+    return this.#local.options.store.get('node', asId<NodeId>(nodeId))?.Description.Hostname || nodeId;
+  }
+}

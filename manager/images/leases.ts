@@ -1,0 +1,41 @@
+/** Keeps the blobs of pushes that have no record yet, and remembers who has sent them. Pure. */
+import { pushGraceMs } from '../model/images/image-changes.ts';
+
+interface Lease {
+  readonly untilMs: number;
+  readonly senders: ReadonlySet<string>;
+  /** A record has had the blob since the lease was taken, so the blob may go with that record. */
+  readonly isRecorded: boolean;
+}
+
+export class Leases {
+  readonly #leases = new Map<string, Lease>();
+
+  /** `sender`: a user who has just shown to have the blob's bytes. */
+  take(digest: string, nowMs: number, sender?: string): void {
+    const senders = new Set([...(this.#leases.get(digest)?.senders ?? []), ...(sender ? [sender] : [])]);
+    this.#leases.set(digest, { untilMs: nowMs + pushGraceMs, senders, isRecorded: false });
+  }
+
+  onRecorded(digest: string): void {
+    const lease = this.#leases.get(digest);
+    if (lease) this.#leases.set(digest, { ...lease, isRecorded: true });
+  }
+
+  keeps(digest: string): boolean {
+    return this.#leases.get(digest)?.isRecorded === false;
+  }
+
+  wasSentBy(digest: string, user: string): boolean {
+    return this.#leases.get(digest)?.senders.has(user) ?? false;
+  }
+
+  expire(nowMs: number): void {
+    for (const [digest, { untilMs }] of this.#leases) if (untilMs <= nowMs) this.#leases.delete(digest);
+  }
+
+  /** Infinite without a lease. */
+  nextEndMs(): number {
+    return [...this.#leases.values()].reduce((first, { untilMs }) => Math.min(first, untilMs), Infinity);
+  }
+}

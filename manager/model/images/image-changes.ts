@@ -1,0 +1,119 @@
+/** The changes that store, remove and expire the records of images. */
+import { z } from 'zod';
+import type { ImageRemoval } from '../../../proto/api/images.ts';
+import { isDigest, storedReferenceOf } from '../../../proto/images/cluster-images.ts';
+import type { Image } from '../../../proto/objects/objects.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Change } from '../change.ts';
+import { stackByLabel } from '../kinds/kind.ts';
+import { nothing, type Reconciler, reconciliation } from '../reconciler-interface.ts';
+import { beganAt } from '../stored-time.ts';
+import type { View } from '../view.ts';
+import { referenceOf, revisionsWith, usersOfImage } from './image-use.ts';
+
+/** How long a push may take until the deploy that uses it. */
+export const pushGraceMs = 3_600_000;
+/** Engines run no image with more layers. */
+export const maxLayers = 128;
+
+const configSchema = z.object({
+  os: z.string().max(50),
+  architecture: z.string().max(50),
+  rootfs: z.object({ diff_ids: z.array(z.string().refine(isDigest, 'not a SHA-256 digest')).max(maxLayers) }),
+  config: z.object({ Volumes: z.record(z.string().max(4096), z.unknown()).nullish() }).nullish(),
+});
+
+/** What the cluster needs of an image's configuration. Throws 'invalid-argument'. */
+export function readImageConfig(text: string): Pick<Image, 'Platform' | 'Volumes'> & { layers: string[] } {
+  const refuse = (reason: string) =>
+    new ShoalError('invalid-argument', `Config is not the configuration of an image: ${reason}`);
+  let json: unknown;
+  try {
+    json = JSON.parse(text);
+  } catch {
+    throw refuse('it is not JSON');
+  }
+  const { data, error } = configSchema.safeParse(json);
+  if (!data) throw refuse(`${error.issues[0]!.path.join('.')}: ${error.issues[0]!.message}`);
+  const Volumes = Object.keys(data.config?.Volumes ?? {});
+  if (Volumes.join('').length > 16 * 1024) throw refuse('its list of volumes is too long');
+  return {
+    Platform: { OS: data.os, Architecture: data.architecture },
+    Volumes,
+    layers: data.rootfs.diff_ids,
+  };
+}
+
+/** Stores `pushed`, or renews its stack's record of the same image. A tagged push takes the tag from other records. */
+export function pushChanges(view: View, pushed: Image): { image: Image; changes: Change[] } {
+  const named = view.find('image', 'name', pushed.Spec.Name);
+  const same = named.find(
+    (one) => one.Digest === pushed.Digest && stackByLabel(one) === stackByLabel(pushed),
+  );
+  const untagged = named.filter((one) => pushed.IsTagged && one.IsTagged && one !== same).map(untag);
+  if (!same)
+    return { image: pushed, changes: [...untagged, { op: 'create', kind: 'image', object: pushed }] };
+  // The image is the same, so another user's push must not end what an admin's push means for deploys.
+  const keepsPusher = same.IsTagged && (same.PushedBy === '' || !pushed.IsTagged);
+  const image = {
+    ...same,
+    IsTagged: same.IsTagged || pushed.IsTagged,
+    PushedAt: pushed.PushedAt,
+    PushedBy: keepsPusher ? same.PushedBy : pushed.PushedBy,
+  };
+  return { image, changes: [...untagged, { op: 'update', kind: 'image', object: image }] };
+}
+
+/** Removes `images`, or only their tags where a rollback needs them. Throws 'conflict' when a service runs one. */
+export function removalChanges(
+  view: View,
+  images: readonly Image[],
+): { answer: ImageRemoval; changes: Change[] } {
+  const uses = images.map((image) => ({ image, ...usersOfImage(view, image) }));
+  const running = uses.find(({ Services }) => Services.length > 0);
+  if (running) {
+    throw new ShoalError(
+      'conflict',
+      `image ${running.image.Spec.Name} is used by ${running.Services.join(', ')}: remove these services, or give them another image`,
+    );
+  }
+  const kept = uses.filter(({ History }) => History.length > 0);
+  const removed = uses.filter(({ History }) => History.length === 0).map(({ image }) => image);
+  return {
+    answer: {
+      Removed: removed.map(referenceOf),
+      Kept: kept.map(({ image, History }) => ({ Reference: referenceOf(image), History })),
+    },
+    changes: [...removed.map(remove), ...kept.flatMap(({ image }) => (image.IsTagged ? untag(image) : []))],
+  };
+}
+
+/** Removes the records that have neither a tag nor a revision. Each manager then removes the blobs that no record has. */
+export const imageExpiry: Reconciler = {
+  name: 'images',
+  keysFor(event) {
+    if (event.kind === 'image') return [referenceOf(event.object)];
+    if (event.kind !== 'revision' || event.op !== 'remove') return [];
+    return [storedReferenceOf(event.object.Spec.TaskTemplate.ContainerSpec?.Image ?? '') ?? []].flat();
+  },
+  allKeys: (view) => view.list('image').map(referenceOf),
+  reconcile(view, reference, now, _newId, steadySince) {
+    const unused = view
+      .find('image', 'reference', reference)
+      .filter((image) => !image.IsTagged && revisionsWith(view, image).length === 0);
+    if (unused.length === 0) return nothing;
+    const endOf = ({ UpdatedAt }: Image) =>
+      beganAt(Date.parse(UpdatedAt), { now, steadySince }) + pushGraceMs;
+    const later = unused.map(endOf).filter((endMs) => endMs > now);
+    const due = unused.filter((image) => endOf(image) <= now);
+    return reconciliation(due.map(remove), later.length > 0 ? Math.min(...later) : undefined);
+  },
+};
+
+function untag(image: Image): Change {
+  return { op: 'update', kind: 'image', object: { ...image, IsTagged: false } };
+}
+
+function remove({ ID }: Image): Change {
+  return { op: 'remove', kind: 'image', id: ID };
+}

@@ -1,0 +1,62 @@
+/** Which images the cluster keeps for a name or a spec, and who uses them. */
+import {
+  clusterHost,
+  clusterNameOf,
+  clusterReference,
+  isClusterImage,
+  storedReferenceOf,
+} from '../../../proto/images/cluster-images.ts';
+import { pushAgain } from '../../../proto/images/manifest.ts';
+import type { Image, ServiceRevision, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import type { View } from '../view.ts';
+
+export function referenceOf({ Spec, Digest }: Image): string {
+  return clusterReference(Spec.Name, Digest);
+}
+
+/** The records of the image that a spec names. Each stack that has pushed it has one. */
+export function imagesFor(view: View, image: string): Image[] {
+  const reference = storedReferenceOf(image);
+  return reference === undefined ? [] : view.find('image', 'reference', reference);
+}
+
+/** The image that a name stands for. Two pushes at the same time may both have set the tag; the later one counts. */
+export function taggedImage(view: View, name: string): Image | undefined {
+  const tagged = view.find('image', 'name', name).filter(({ IsTagged }) => IsTagged);
+  return tagged.sort((a, b) => b.Version.Index - a.Version.Index)[0];
+}
+
+export function revisionsWith(view: View, image: Image): ServiceRevision[] {
+  return view.find('revision', 'image', referenceOf(image));
+}
+
+/** The names of the services that run an image, and of the others that a rollback can return to it. */
+export function usersOfImage(view: View, image: Image): { Services: string[]; History: string[] } {
+  const revisions = revisionsWith(view, image);
+  const namesOf = (some: readonly ServiceRevision[]) =>
+    [...new Set(some.map(({ Spec }) => Spec.Name))].sort();
+  const Services = namesOf(
+    revisions.filter(({ ID, ServiceID }) => view.get('service', ServiceID)?.Private.RevisionID === ID),
+  );
+  return { Services, History: namesOf(revisions).filter((name) => !Services.includes(name)) };
+}
+
+/** Whether one of a node's tasks has the image. */
+export function hasTaskWith(view: View, nodeId: string, image: string): boolean {
+  const revisions = view.find('revision', 'image', storedReferenceOf(image) ?? '').map(({ ID }) => ID);
+  return view.find('task', 'node', nodeId).some(({ RevisionID }) => revisions.includes(RevisionID));
+}
+
+/** Throws when a spec has the cluster's host in its image, but names none that the cluster keeps. */
+export function requireStoredImage(view: View, spec: ServiceSpec): void {
+  const { Image: image } = spec.TaskTemplate.ContainerSpec;
+  if (!isClusterImage(image) || imagesFor(view, image).length > 0) return;
+  const name = clusterNameOf(image) ?? image;
+  throw new ShoalError(
+    'invalid-argument',
+    !image.includes('@') && taggedImage(view, name)
+      ? `image ${image} needs its digest: deploy without turning off the resolution of images, or write the digest that \`shoal image ls\` shows`
+      : `image ${image} is not one that the cluster keeps under ${clusterHost}: ${pushAgain(name)}`,
+  );
+}

@@ -1,0 +1,30 @@
+/** The manifest of an image that the cluster keeps. Pure. Its bytes must never change, because specs name their digest. */
+import type { Image, ImageBlob } from '../objects/image.ts';
+
+export const manifestType = 'application/vnd.oci.image.manifest.v1+json';
+
+export type ImageContent = Pick<Image, 'Config' | 'Layers'>;
+
+export function manifestOf({ Config, Layers }: ImageContent): string {
+  const descriptor = (mediaType: string, { Digest, Size }: ImageBlob) => ({
+    mediaType,
+    digest: Digest,
+    size: Size,
+  });
+  return JSON.stringify({
+    schemaVersion: 2,
+    mediaType: manifestType,
+    config: descriptor('application/vnd.oci.image.config.v1+json', Config),
+    layers: Layers.map((layer) => descriptor('application/vnd.oci.image.layer.v1.tar', layer)),
+  });
+}
+
+/** Each blob once; an image may have the same layer twice. */
+export function blobsOf({ Config, Layers }: ImageContent): ImageBlob[] {
+  return [...new Map([Config, ...Layers].map((blob) => [blob.Digest, blob])).values()];
+}
+
+/** What brings back an image whose blobs no manager has. */
+export function pushAgain(name: string): string {
+  return `run \`shoal compose up --build\` in its project, or \`shoal image push ${name}\` on a machine that has it`;
+}

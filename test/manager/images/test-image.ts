@@ -1,0 +1,51 @@
+/** Images with arbitrary bytes as layers, for tests of managers, which never unpack a layer. */
+import { createHash } from 'node:crypto';
+import type { ListedImage } from '../../../proto/api/images.ts';
+import type { Answer } from '../api/host.ts';
+
+export const digestOf = (bytes: Buffer | string) =>
+  `sha256:${createHash('sha256').update(bytes).digest('hex')}`;
+
+export interface TestImage {
+  readonly config: string;
+  /** By digest, with the configuration. */
+  readonly blobs: ReadonlyMap<string, Buffer>;
+}
+
+export function testImage(...layers: (string | Buffer)[]): TestImage {
+  const config = JSON.stringify({
+    os: 'linux',
+    architecture: 'amd64',
+    config: { Volumes: { '/data': {} } },
+    rootfs: { type: 'layers', diff_ids: layers.map(digestOf) },
+  });
+  const blobs = new Map([config, ...layers].map((bytes) => [digestOf(bytes), Buffer.from(bytes)]));
+  return { config: digestOf(config), blobs };
+}
+
+interface Client {
+  post(url: string, body: unknown): Promise<Answer>;
+  send(method: string, url: string, body: Buffer): Promise<Answer>;
+}
+
+/** The three steps of a push. Throws the text of a response that is an error. */
+export async function push(
+  client: Client,
+  Name: string,
+  { config, blobs }: TestImage,
+  fields: object = {},
+): Promise<ListedImage & { sent: string[] }> {
+  const jsonOf = ({ status, text, json }: Answer) => {
+    if (status >= 300) throw new Error(`${status} ${text}`);
+    return json;
+  };
+  const { Missing } = jsonOf(await client.post('/swarm/images/missing', { Digests: [...blobs.keys()] }));
+  for (const digest of Missing) {
+    const bytes = blobs.get(digest)!;
+    jsonOf(await client.send('PUT', `/swarm/images/blobs/${digest}?size=${bytes.length}`, bytes));
+  }
+  const stored = jsonOf(
+    await client.post('/swarm/images', { Name, Config: config, IsTagged: true, ...fields }),
+  );
+  return { ...stored, sent: Missing };
+}
