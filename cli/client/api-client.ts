@@ -79,6 +79,11 @@ export class ApiClient {
     this.#ssh = host.kind === 'ssh' ? new SshAgent(host) : undefined;
   }
 
+  /** Whether requests stay on this machine. */
+  get isLocal(): boolean {
+    return this.#host.kind === 'unix';
+  }
+
   get<T>(path: string, query: Query = {}): Promise<T> {
     return this.#call('GET', path, query);
   }
@@ -101,8 +106,8 @@ export class ApiClient {
     return this.#call('POST', path, query, body, headers);
   }
 
-  put<T>(path: string, body: unknown, query: Query = {}): Promise<T> {
-    return this.#call('PUT', path, query, body);
+  put<T>(path: string, body: unknown, query: Query = {}, headers: Headers = {}): Promise<T> {
+    return this.#call('PUT', path, query, body, headers);
   }
 
   delete<T>(path: string, query: Query = {}): Promise<T> {

@@ -18,6 +18,7 @@ import { addBackupCommands } from './backup.ts';
 import { addComposeCommands } from './compose/compose.ts';
 import { addDockerHints } from './docker-command-hints.ts';
 import { addDoctor } from './doctor.ts';
+import { addImageCommands } from './image/image.ts';
 import { addNetworkCommands } from './network.ts';
 import { addNodeCommands } from './node.ts';
 import { addSecretConfigCommands } from './secret-config.ts';
@@ -53,6 +54,7 @@ export function makeProgram(): Command {
   addTaskCommands(program, context);
   addStackCommands(program, context);
   addComposeCommands(program, context);
+  addImageCommands(program, context);
   addSecretConfigCommands(program, context, 'secret');
   addSecretConfigCommands(program, context, 'config');
   addNetworkCommands(program, context);

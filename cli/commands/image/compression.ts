@@ -1,0 +1,101 @@
+/** Compresses layers for the way to the cluster, and unpacks those that an engine has saved compressed. */
+import { createHash } from 'node:crypto';
+import type { Transform } from 'node:stream';
+import { pipeline } from 'node:stream/promises';
+import { promisify } from 'node:util';
+import zlib from 'node:zlib';
+import { countDeadBytes } from '../../../proto/runtime/dead-buffers.ts';
+import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Bytes } from './spool.ts';
+
+export type Compression = 'gzip' | 'zstd';
+
+const blockBytes = 2 ** 20;
+/** Node has four threads for zlib and files. */
+const parallelBlocks = 3;
+const sampleBytes = 4096;
+const samples = 4;
+/** A block that does not shrink below this share is not worth the CPU time. */
+const worthwhileShare = 0.9;
+
+export function compressionOf(head: Uint8Array): Compression | undefined {
+  const magic = Buffer.from(head.subarray(0, 4)).toString('hex');
+  return magic.startsWith('1f8b08') ? 'gzip' : magic === '28b52ffd' ? 'zstd' : undefined;
+}
+
+/** A gzip stream with a member for each block, so that blocks are compressed in parallel, and only those that shrink. */
+export async function* gzipped(bytes: Bytes): Bytes {
+  const gzip = promisify(zlib.gzip);
+  const running: Promise<Buffer>[] = [];
+  for await (const block of blocksOf(bytes)) {
+    running.push(gzip(block, { level: shrinks(block) ? 1 : 0, chunkSize: block.length + 1024 }));
+    // Both the block and its compressed form are garbage soon.
+    countDeadBytes(block.length);
+    if (running.length >= parallelBlocks) yield await running.shift()!;
+  }
+  for (const member of running) yield await member;
+}
+
+async function* blocksOf(bytes: Bytes): AsyncIterable<Buffer> {
+  let chunks: Uint8Array[] = [];
+  let size = 0;
+  for await (const chunk of bytes) {
+    chunks.push(chunk);
+    size += chunk.length;
+    if (size < blockBytes) continue;
+    const block = Buffer.concat(chunks);
+    [chunks, size] = [[], 0];
+    yield block;
+  }
+  yield Buffer.concat(chunks);
+}
+
+function shrinks(block: Buffer): boolean {
+  const step = Math.floor(block.length / samples);
+  const sample = Buffer.concat(
+    Array.from({ length: samples }, (_, at) =>
+      block.subarray(at * step, at * step + Math.min(step, sampleBytes)),
+    ),
+  );
+  return zlib.deflateRawSync(sample, { level: 1 }).length < sample.length * worthwhileShare;
+}
+
+export async function* unpacked(bytes: Bytes, compression: Compression): Bytes {
+  const unpacker = unpackerOf(compression);
+  // An error of either side reaches the reader.
+  pipeline(bytes, unpacker).catch(() => {});
+  for await (const chunk of unpacker) {
+    countDeadBytes(chunk.length);
+    yield chunk;
+  }
+}
+
+function unpackerOf(compression: Compression): Transform {
+  const options = { chunkSize: 2 ** 18 };
+  if (compression === 'gzip') return zlib.createGunzip(options);
+  const { createZstdDecompress } = zlib as { createZstdDecompress?: (options: object) => Transform };
+  if (createZstdDecompress) return createZstdDecompress(options);
+  throw new Error(`zstd needs Node 22.15 or newer, and this is ${process.version}`);
+}
+
+/** The size of the unpacked layer. Throws when that is not the layer `digest`. */
+export async function unpackedSize(bytes: Bytes, compression: Compression, digest: string): Promise<number> {
+  const hash = createHash('sha256');
+  let size = 0;
+  let reason = 'the result has another digest';
+  try {
+    for await (const chunk of unpacked(bytes, compression)) {
+      hash.update(chunk);
+      size += chunk.length;
+    }
+    if (`sha256:${hash.digest('hex')}` === digest) return size;
+  } catch (error) {
+    reason = messageOf(error);
+  }
+  const remedy =
+    compression === 'zstd' ? 'build the image with gzip layers' : 'pull or build the image again';
+  throw new ShoalError(
+    'failed-precondition',
+    `the ${compression} layer ${digest} can't be unpacked (${reason}): ${remedy}`,
+  );
+}

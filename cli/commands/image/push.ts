@@ -1,0 +1,138 @@
+/** Sends an image of the user's Docker to the cluster. Only the blobs that the cluster lacks are read and sent. */
+import { Readable } from 'node:stream';
+import type { ImagePush, ListedImage, MissingBlobs } from '../../../proto/api/images.ts';
+import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import type { ApiClient } from '../../client/api-client.ts';
+import type { Context } from '../../client/command-context.ts';
+import { type LocalImage, saveImage } from '../../client/local-docker.ts';
+import { printNote } from '../../output/output.ts';
+import { binarySize } from '../../output/value-text.ts';
+import { type ProgressLine, progressLine } from '../volume/operation-progress.ts';
+import { gzipped } from './compression.ts';
+import type { Layer } from './saved-blobs.ts';
+import type { Bytes } from './spool.ts';
+
+export async function pushImage(
+  context: Context,
+  image: LocalImage,
+  request: Omit<ImagePush, 'Config'>,
+  flags: { readonly quiet?: boolean } = {},
+): Promise<ListedImage> {
+  const line = progressLine(context, flags);
+  const upload = new Upload(context.client(), image, request.Name, line);
+  const stored = await upload.store(request).finally(() => line.clear());
+  if (!flags.quiet) printNote(upload.summary);
+  return stored;
+}
+
+/** For the first request about images, which managers of an earlier release don't know. */
+export function explainOldManager(cause: unknown): never {
+  if (!isShoalError(cause, 'not-found')) throw cause;
+  throw new ShoalError(
+    'not-supported',
+    "this manager can't keep images: upgrade Shoal on all nodes, or push the image to a registry",
+    { cause },
+  );
+}
+
+class Upload {
+  readonly #client: ApiClient;
+  readonly #image: LocalImage;
+  readonly #name: string;
+  readonly #line: ProgressLine;
+  readonly #layers: ReadonlySet<string>;
+  readonly #sentLayers = new Set<string>();
+  #config: string | undefined;
+  #sentBytes = 0;
+
+  constructor(client: ApiClient, image: LocalImage, name: string, line: ProgressLine) {
+    this.#client = client;
+    this.#image = image;
+    this.#name = name;
+    this.#line = line;
+    this.#layers = new Set(image.layers);
+    this.#config = image.config;
+  }
+
+  get summary(): string {
+    if (this.#sentLayers.size === 0) return `${this.#name}: the cluster has all layers`;
+    return `${this.#name}: sent ${this.#sentLayers.size} of ${this.#layers.size} layers (${binarySize(this.#sentBytes)})`;
+  }
+
+  async store(request: Omit<ImagePush, 'Config'>): Promise<ListedImage> {
+    const commit = () => {
+      this.#line.show({ Text: `${this.#name}: waiting until the managers have stored it` });
+      return this.#client.post<ListedImage>('/swarm/images', { ...request, Config: this.#config });
+    };
+    await this.#send(await this.#missing().catch(explainOldManager));
+    try {
+      return await commit();
+    } catch (error) {
+      // The manager may have removed an unused blob since it was asked.
+      const missing = isShoalError(error, 'failed-precondition') ? await this.#missing() : [];
+      if (missing.length === 0) throw error;
+      await this.#send(missing);
+      return commit();
+    }
+  }
+
+  async #missing(
+    Digests = [...this.#layers, ...(this.#config ? [this.#config] : [])],
+  ): Promise<readonly string[]> {
+    return (await this.#client.post<MissingBlobs>('/swarm/images/missing', { Digests })).Missing;
+  }
+
+  async #send(missing: readonly string[]): Promise<void> {
+    const layers = new Set(missing.filter((digest) => this.#layers.has(digest)));
+    const needsConfig = this.#config === undefined || missing.includes(this.#config);
+    if (layers.size === 0 && !needsConfig) return;
+    this.#line.show({ Text: `${this.#name}: reading it from Docker` });
+    const { extractBlobs } = await import('./saved-blobs.ts');
+    let count = 0;
+    const config = await extractBlobs({
+      image: this.#image,
+      save: () => saveImage(this.#image),
+      layers,
+      needsConfig,
+      onLayer: (layer) => {
+        count += 1;
+        return this.#sendLayer(layer, `${this.#name}: sending layer ${count} of ${layers.size}`);
+      },
+    });
+    if (!needsConfig || !config) return;
+    const isMissing = this.#config !== undefined || (await this.#missing([config.digest])).length > 0;
+    this.#config = config.digest;
+    if (isMissing) await this.#put(config.digest, config.bytes.length, config.bytes, false);
+  }
+
+  async #sendLayer({ digest, size, bytes, gzipSize }: Layer, Text: string): Promise<void> {
+    let Bytes = 0;
+    const shown = counted(bytes, (length) => {
+      Bytes += length;
+      this.#line.show({ Text, Bytes, TotalBytes: gzipSize ?? size });
+    });
+    const compresses = gzipSize === undefined && !this.#client.isLocal;
+    const sent = counted(compresses ? gzipped(shown) : shown, (length) => {
+      this.#sentBytes += length;
+    });
+    await this.#put(
+      digest,
+      size,
+      Readable.from(sent, { objectMode: false }),
+      compresses || gzipSize !== undefined,
+    );
+    this.#sentLayers.add(digest);
+  }
+
+  async #put(digest: string, size: number, body: Readable | Buffer, isGzip: boolean): Promise<void> {
+    const headers = isGzip ? { 'Content-Encoding': 'gzip' } : {};
+    await this.#client.put(`/swarm/images/blobs/${digest}`, body, { size: String(size) }, headers);
+  }
+}
+
+async function* counted(bytes: Bytes, count: (length: number) => void): Bytes {
+  for await (const chunk of bytes) {
+    count(chunk.length);
+    yield chunk;
+  }
+}

@@ -1,0 +1,64 @@
+/** Holds layers on disk until they can be sent. The file has no name, so it is gone when this process ends in any way. */
+import { existsSync } from 'node:fs';
+import { type FileHandle, mkdtemp, open, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { countDeadBytes } from '../../../proto/runtime/dead-buffers.ts';
+import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+
+export type Bytes = AsyncIterable<Uint8Array>;
+
+export interface Spooled {
+  readonly size: number;
+  read(): Bytes;
+}
+
+const readBytes = 2 ** 20;
+
+export class Spool {
+  /** On many systems /tmp is in memory. */
+  readonly #directory = process.env.TMPDIR || (existsSync('/var/tmp') ? '/var/tmp' : tmpdir());
+  #file: FileHandle | undefined;
+  #size = 0;
+
+  async add(bytes: Bytes): Promise<Spooled> {
+    this.#file ??= await this.#create().catch(this.#fail);
+    const [file, start] = [this.#file, this.#size];
+    for await (const chunk of bytes) {
+      await file.appendFile(chunk).catch(this.#fail);
+      this.#size += chunk.length;
+    }
+    const end = this.#size;
+    return { size: end - start, read: () => readRange(file, start, end) };
+  }
+
+  async close(): Promise<void> {
+    await this.#file?.close();
+  }
+
+  async #create(): Promise<FileHandle> {
+    const folder = await mkdtemp(join(this.#directory, 'shoal-push-'));
+    try {
+      return await open(join(folder, 'layers'), 'a+', 0o600);
+    } finally {
+      await rm(folder, { recursive: true });
+    }
+  }
+
+  readonly #fail = (cause: unknown): never => {
+    throw new ShoalError(
+      'failed-precondition',
+      `a layer can't be kept in ${this.#directory} until it is sent (${messageOf(cause)}): set TMPDIR to a directory with enough space`,
+      { cause },
+    );
+  };
+}
+
+async function* readRange(file: FileHandle, start: number, end: number): Bytes {
+  for (let position = start; position < end; position += readBytes) {
+    const buffer = Buffer.allocUnsafe(Math.min(readBytes, end - position));
+    const { bytesRead } = await file.read({ buffer, position });
+    countDeadBytes(bytesRead);
+    yield buffer.subarray(0, bytesRead);
+  }
+}
