@@ -1,10 +1,10 @@
-/** Asks the daemon's engine what a registry has under the name of an image. */
-import { type LookUp, lookUpTimeoutMs } from '../../proto/images/resolution.ts';
+/** Asks the daemon what the cluster or a registry has under the name of an image. */
+import { isClusterImage } from '../../proto/images/cluster-images.ts';
+import { type ImageSources, lookUpTimeoutMs } from '../../proto/images/resolution.ts';
 import type { ApiClient } from './api-client.ts';
 import { registryAuthHeaders } from './registry-auth.ts';
 
-export interface RegistryAccess {
-  readonly lookUp: LookUp;
+export interface RegistryAccess extends ImageSources {
   /** X-Registry-Auth for an image; empty without `--with-registry-auth`. */
   readonly headersOf: (image: string) => Record<string, string>;
 }
@@ -16,7 +16,12 @@ export function registryAccess(
   images: readonly string[],
   warn: (warning: string) => void,
 ): RegistryAccess {
-  const headersOf = withRegistryAuth ? registryAuthHeaders(process.env, warn) : () => ({});
+  const loginOf = withRegistryAuth ? registryAuthHeaders(process.env, warn) : () => ({});
+  const headersOf = (image: string) => (isClusterImage(image) ? {} : loginOf(image));
   for (const image of images) headersOf(image);
-  return { headersOf, lookUp: (path, image) => client.getWithin(lookUpTimeoutMs, path, headersOf(image)) };
+  return {
+    headersOf,
+    lookUp: (path, image) => client.getWithin(lookUpTimeoutMs, path, headersOf(image)),
+    listImages: () => client.get('/swarm/images'),
+  };
 }

@@ -36,7 +36,10 @@ export function serviceSpecOf(scope: Scope, key: string, service: ComposeService
     if (service[ignored] === undefined || worksAnyway(ignored, key, service)) continue;
     scope.warn([...path, ignored], ignoredMessage(ignored, key, service));
   }
-  if (!service.image) scope.error(path, `no image: a stack does not build images, so set ${key}.image`);
+  if (!service.image) {
+    const other = 'build' in service ? ', or use `shoal compose up --build`' : '';
+    scope.error(path, `no image: a stack does not build images, so set ${key}.image${other}`);
+  }
   const task = present<TaskSpec>({
     ContainerSpec: containerOf(scope, path, service),
     Resources: resourcesOf(scope, deployPath, deploy),
@@ -134,7 +137,7 @@ function ignoredMessage(key: IgnoredKey, name: string, service: ComposeService):
     case 'network_mode':
       return networkModeMessage(service.network_mode);
     case 'build':
-      return 'ignored: a stack does not build; push the image first';
+      return 'ignored: a stack does not build; push the image first, or use `shoal compose up --build`';
     default:
       return 'ignored: not supported for services';
   }

@@ -1,10 +1,12 @@
 /**
- * Resolves the tags of images to digests, for the command line client and the dashboard. In: specs of services, and a
- * function that asks a manager's engine about an image. Out: specs that name a digest and its platforms, and a warning
- * for each image that could not be resolved.
+ * Resolves the tags of images to digests, for the command line client and the dashboard. In: specs of services, and
+ * functions that ask a manager about images. Out: specs that name a digest and its platforms, and a warning for each
+ * image that could not be resolved. An image that was pushed to the cluster comes before that of a registry.
  */
-import type { Platform, ServiceSpec } from '../objects/objects.ts';
+import type { ListedImage } from '../api/images.ts';
+import { type Platform, type ServiceSpec, stackLabel } from '../objects/objects.ts';
 import { isShoalError, messageOf } from '../runtime/errors.ts';
+import { clusterNameOf, isClusterImage } from './cluster-images.ts';
 import { familiarName, fullImageName } from './references.ts';
 
 /** Docker's label with the image as the stack's file names it. */
@@ -25,9 +27,17 @@ export interface Distribution {
 /** Sends a GET request with the credentials for `image`, if there are any. */
 export type LookUp = (path: string, image: string) => Promise<Distribution>;
 
+export interface ImageSources {
+  readonly lookUp: LookUp;
+  /** Sends `GET /swarm/images`. */
+  readonly listImages: () => Promise<readonly ListedImage[]>;
+}
+
 export interface Resolved {
   readonly specs: ServiceSpec[];
   readonly warnings: string[];
+  /** One line for each name that stands for an image of the cluster. */
+  readonly notes: string[];
 }
 
 /**
@@ -38,7 +48,7 @@ export async function resolveStackImages(
   specs: readonly ServiceSpec[],
   deployed: readonly ServiceSpec[],
   when: ResolveImage,
-  lookUp: LookUp,
+  { lookUp, listImages }: ImageSources,
 ): Promise<Resolved> {
   const storedOf = ({ Name }: ServiceSpec) => deployed.find((one) => one.Name === Name);
   const isWanted = (spec: ServiceSpec) =>
@@ -47,36 +57,86 @@ export async function resolveStackImages(
     const stored = storedOf(spec);
     return stored !== undefined && isPinnedFrom(imageOf(stored), imageOf(spec));
   };
-  const answers = await lookUpAll(specs.filter(isWanted).map(imageOf), lookUp);
-  const warnings = new Set<string>();
+  // A name that no registry had at the last deploy may have been pushed since.
+  const open = specs.filter(
+    (spec) => isPlainName(imageOf(spec)) && (isWanted(spec) || (when === 'changed' && !keepsDigest(spec))),
+  );
+  const listed = open.length > 0 ? await listImages().catch(noneIfUnknown) : [];
+  const pushedOf = (spec: ServiceSpec) => (open.includes(spec) ? defaultImageOf(spec, listed) : undefined);
+  const asked = specs.filter((spec) => isWanted(spec) && !pushedOf(spec) && !isSettled(spec));
+  const answers = await lookUpAll(asked.map(imageOf), lookUp);
+  const [warnings, notes] = [new Set<string>(), new Set<string>()];
   const resolved = specs.map((spec) => {
-    const answer = isWanted(spec) ? answers.get(imageOf(spec)) : undefined;
+    const pushed = pushedOf(spec);
+    if (pushed) {
+      notes.add(
+        `${familiarName(imageOf(spec))} is the image that was pushed to the cluster (${pushed.Digest.slice(7, 19)}); no registry is asked.`,
+      );
+      return withImage(spec, pushed.Reference, [pushed.Platform]);
+    }
+    const answer = asked.includes(spec) ? answers.get(imageOf(spec)) : undefined;
     if (answer?.found) return pinned(spec, answer.found);
     if (answer?.reason) warnings.add(warningOf(imageOf(spec), answer.reason, keepsDigest(spec)));
     return spec;
   });
-  return { specs: resolved, warnings: [...warnings] };
+  return { specs: resolved, warnings: [...warnings], notes: [...notes] };
 }
 
 /**
  * For a service that is created, or that is given an image. The platforms of its former image are dropped. Without
- * `lookUp`, the image stays as it is.
+ * `sources`, the image stays as it is.
  */
 export async function resolveImage(
   given: ServiceSpec,
-  lookUp: LookUp | undefined,
-): Promise<{ spec: ServiceSpec; warnings: string[] }> {
+  sources: ImageSources | undefined,
+): Promise<{ spec: ServiceSpec; warnings: string[]; notes: string[] }> {
   const { Platforms, ...Placement } = given.TaskTemplate.Placement ?? {};
   const spec = Platforms ? { ...given, TaskTemplate: { ...given.TaskTemplate, Placement } } : given;
-  if (!lookUp) return { spec, warnings: [] };
-  const { specs, warnings } = await resolveStackImages([spec], [], 'always', lookUp);
-  return { spec: specs[0]!, warnings };
+  if (!sources) return { spec, warnings: [], notes: [] };
+  const { specs, ...messages } = await resolveStackImages([spec], [], 'always', sources);
+  return { spec: specs[0]!, ...messages };
 }
 
-/** Whether `stored` is the tag `requested` with a digest. */
+/** Whether `stored` is the tag `requested` with a digest, that of a registry or of an image that the cluster keeps. */
 export function isPinnedFrom(stored: string, requested: string): boolean {
   const [name = '', digest] = stored.split('@');
-  return digest !== undefined && fullImageName(name) === fullImageName(requested);
+  if (digest === undefined) return false;
+  if (isClusterImage(stored) && isPlainName(requested))
+    return clusterNameOf(stored) === clusterNameOf(requested);
+  return fullImageName(name) === fullImageName(requested);
+}
+
+/** Whether an image of the cluster could stand for `image`. */
+function isPlainName(image: string): boolean {
+  return (
+    !image.includes('@') &&
+    !isClusterImage(image) &&
+    !imageId.test(image) &&
+    clusterNameOf(image) !== undefined
+  );
+}
+
+/** `compose up` sets both for the images that it builds. */
+function isSettled(spec: ServiceSpec): boolean {
+  return isClusterImage(imageOf(spec)) && spec.TaskTemplate.Placement?.Platforms !== undefined;
+}
+
+/** Docker and older managers pass the request on to the engine, which a user may not be allowed to ask. */
+function noneIfUnknown(error: unknown): ListedImage[] {
+  if (
+    (['not-found', 'not-supported', 'permission-denied'] as const).some((code) => isShoalError(error, code))
+  )
+    return [];
+  throw error;
+}
+
+/** The image of the service's own stack comes first, then one without a stack, then the newest. */
+function defaultImageOf(spec: ServiceSpec, listed: readonly ListedImage[]): ListedImage | undefined {
+  const name = clusterNameOf(imageOf(spec));
+  const rank = ({ Stack }: ListedImage) => (!Stack ? 1 : Stack === spec.Labels[stackLabel] ? 0 : 2);
+  return listed
+    .filter(({ IsDefault, Name }) => IsDefault && Name === name)
+    .sort((a, b) => rank(a) - rank(b) || b.PushedAt.localeCompare(a.PushedAt))[0];
 }
 
 /** The image without its digest, if it has a tag too. */
@@ -121,13 +181,16 @@ async function answerOf(image: string, lookUp: LookUp): Promise<Answer> {
 }
 
 function pinned(spec: ServiceSpec, { Descriptor, Platforms }: Distribution): ServiceSpec {
-  const { TaskTemplate } = spec;
   const image = imageOf(spec);
   const Image = image.includes('@') ? image : `${familiarName(image)}@${Descriptor.digest}`;
-  const platforms = platformsOf(Platforms ?? []);
-  const placement = platforms.length > 0 && {
-    Placement: { ...TaskTemplate.Placement, Platforms: platforms },
-  };
+  return withImage(spec, Image, platformsOf(Platforms ?? []));
+}
+
+/** Without `platforms`, the placement stays as it is. */
+export function withImage(spec: ServiceSpec, Image: string, platforms: readonly Platform[]): ServiceSpec {
+  const { TaskTemplate } = spec;
+  const Platforms = platforms.map(({ Architecture, OS }) => ({ Architecture, OS }));
+  const placement = Platforms.length > 0 && { Placement: { ...TaskTemplate.Placement, Platforms } };
   const ContainerSpec = { ...TaskTemplate.ContainerSpec, Image };
   return { ...spec, TaskTemplate: { ...TaskTemplate, ContainerSpec, ...placement } };
 }

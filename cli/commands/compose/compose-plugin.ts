@@ -1,4 +1,4 @@
-/** The one adapter for Docker Compose, which reads the files of a project. It is never asked to contact an engine. */
+/** The one adapter for Docker Compose, which reads the files of a project and builds its images. Only a build needs an engine. */
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
@@ -6,6 +6,7 @@ import {
   mapValues,
   type Project,
   type ProjectMount,
+  type ProjectService,
   withoutEscapes,
 } from '../../../proto/compose/project/project.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -74,6 +75,37 @@ export class ComposePlugin {
       if (isShoalError(error, 'invalid-argument')) return undefined;
       throw error;
     }
+  }
+
+  /** Builds the images of `services` for `platform`, with Compose's output on standard error. False when that fails. */
+  build(services: readonly string[], platform: string, project: Project, isQuiet: boolean): boolean {
+    const narrowed = withSinglePlatform(project, platform);
+    const flags = narrowed
+      ? [
+          '--file=-',
+          `--project-name=${project.name}`,
+          `--project-directory=${this.directory()}`,
+          ...this.#envFileFlags(),
+        ]
+      : this.#projectFlags();
+    const [program, ...args] = [
+      ...this.#command,
+      ...flags,
+      'build',
+      ...(isQuiet ? ['--quiet'] : []),
+      '--',
+      ...services,
+    ];
+    const env = {
+      // Attestations are not sent, and without them Docker tells the configuration's digest without a `docker save`.
+      BUILDX_NO_DEFAULT_ATTESTATIONS: '1',
+      ...process.env,
+      DOCKER_DEFAULT_PLATFORM: platform,
+      // It would change the names of the images.
+      COMPOSE_COMPATIBILITY: 'false',
+    };
+    const input = narrowed ? JSON.stringify(narrowed) : this.#input;
+    return spawnSync(program!, args, { input, env, stdio: ['pipe', 2, 2] }).status === 0;
   }
 
   /** The absolute project directory. Compose does not print it, so this follows Compose's rules. */
@@ -152,6 +184,20 @@ export class ComposePlugin {
     const project = JSON.parse(stdout) as Project;
     return { project: { ...project, services: project.services ?? {} }, warnings: lines };
   }
+}
+
+/**
+ * `docker compose build` builds all of `build.platforms`, which the classic image store can't hold, and has no flag to choose
+ * one. Undefined when no service lists several.
+ */
+function withSinglePlatform(project: Project, platform: string): Project | undefined {
+  const hasSeveral = ({ build }: ProjectService) =>
+    build?.platforms?.includes(platform) && build.platforms.length > 1;
+  if (!Object.values(project.services).some(hasSeveral)) return undefined;
+  const services = mapValues(project.services, (service) =>
+    hasSeveral(service) ? { ...service, build: { ...service.build, platforms: [platform] } } : service,
+  );
+  return { ...project, services };
 }
 
 function run([program, ...args]: readonly string[], input = '') {

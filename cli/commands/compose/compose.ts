@@ -10,7 +10,7 @@ import { addUp } from './up.ts';
 
 /** Compose's verbs that the cluster doesn't have, and what to do instead. */
 const composeVerbs: Readonly<Record<string, string>> = {
-  build: '"docker compose build --push" builds the images and sends them to a registry',
+  build: '"shoal compose up --build" builds the images and deploys them',
   config: '"shoal compose up --dry-run" shows what would be deployed',
   ls: '"shoal stack ls" lists the projects',
   pull: '"shoal compose up --pull always" deploys what the tags name now',

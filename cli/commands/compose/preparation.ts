@@ -1,5 +1,6 @@
-/** Puts together what `compose up` deploys. In: its flags. Out: a compiled stack. It changes nothing in the cluster. */
+/** Puts together what `compose up` deploys. In: its flags. Out: a compiled stack, whose built images the cluster has. It changes no service. */
 import type { CompiledStack } from '../../../proto/compose/compose.ts';
+import { buildsOf } from '../../../proto/compose/project/builds.ts';
 import { type Project, serviceName } from '../../../proto/compose/project/project.ts';
 import { type DeployedService, specsToDeploy } from '../../../proto/compose/project/redeploy.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
@@ -10,11 +11,12 @@ import { UsageError } from '../../usage-error.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { readFile } from '../stack/compose-files.ts';
 import { findVolume } from '../volume/volume-requests.ts';
+import { type BuildFlags, withBuiltImages } from './builds.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { resolveMounts } from './mounts/resolve-mounts.ts';
 import { fetchStack, hasExited, type StackState } from './stack-state.ts';
 
-export interface PreparationFlags {
+export interface PreparationFlags extends BuildFlags {
   readonly removeOrphans?: boolean;
   readonly forceRecreate?: boolean;
   readonly recreate: boolean;
@@ -32,6 +34,8 @@ export interface PreparedStack {
   /** Whether a tag that is deployed already is to be resolved again. */
   readonly pulls: boolean;
   readonly prune: boolean;
+  /** Whether images were sent, or would be without `--dry-run`. */
+  readonly hasNewImages: boolean;
 }
 
 /** `named`: the services of the command line. Prints warnings, and throws when the project can't be deployed. */
@@ -46,8 +50,8 @@ export async function prepareStack(
   const whole = plugin.withAllProfiles();
   const directory = plugin.directory();
   const stackName = chosen.name;
-  const before = await fetchStack(context, stackName);
-  const deployed = await deployedServices(context, before);
+  let before = await fetchStack(context, stackName);
+  let deployed = await deployedServices(context, before);
   const { project, notes } = await resolveMounts(context, chosen, {
     stackName,
     directory,
@@ -57,10 +61,8 @@ export async function prepareStack(
   const variables = data.flatMap(({ environment }) => environment ?? []);
   // Loaded on demand, like the compiler of the stack commands.
   const { compileProject } = await import('../../../proto/compose/project/compile-project.ts');
-  const allServices = {
-    ...(whole ?? (named.length > 0 ? plugin.project() : chosen)).services,
-    ...chosen.services,
-  };
+  const largest = whole ?? (named.length > 0 ? plugin.project() : chosen);
+  const allServices = { ...largest.services, ...chosen.services };
   const environment = plugin.variables(directory, variables);
   const compiled = compileProject({ project, allServices, deployed, environment, readFile });
   await checkExternalVolumes(context, project, compiled.services);
@@ -74,7 +76,20 @@ export async function prepareStack(
     selected.filter((name) => isPulled(flags.pull, project.services[name]?.pull_policy)),
   );
   const orphans = orphansOf(before, whole, flags);
-  const services = specsToDeploy(compiled.services, deployed, {
+  const deployedSpecs = [...deployed.values()].map(({ spec }) => spec);
+  // With --no-recreate, a service that exists keeps its image too.
+  const isChanged = (name: string) => flags.recreate || !deployed.has(serviceName(stackName, name));
+  const builds = buildsOf(project, allServices, deployedSpecs).filter(({ services }) =>
+    services.some(isChanged),
+  );
+  const request = { plugin, whole: largest, stack: before, builds, specs: compiled.services, pulled, flags };
+  const { specs, hasNewImages } = await withBuiltImages(context, request);
+  if (hasNewImages && !flags.dryRun) {
+    // Services that are not deployed now are sent as they are, and may have changed during a long build.
+    before = await fetchStack(context, stackName);
+    deployed = await deployedServices(context, before);
+  }
+  const services = specsToDeploy(specs, deployed, {
     recreate: (name) => (forced.has(name) ? 'always' : flags.recreate ? 'changed' : 'never'),
     keepsImage: (name) => pulled.size > 0 && !pulled.has(name),
     removes: (name) => orphans.includes(name),
@@ -86,6 +101,7 @@ export async function prepareStack(
     attached: selected.filter((name) => isNamed(name) && project.services[name]?.attach !== false),
     pulls: pulled.size > 0,
     prune: orphans.length > 0,
+    hasNewImages,
   };
 }
 
@@ -113,7 +129,9 @@ function withFlags(project: Project, named: readonly string[], flags: Preparatio
 
 /** No time of the last pull is stored, so a policy such as `daily` pulls each time. */
 function isPulled(flag: PreparationFlags['pull'], policy = 'missing'): boolean {
-  return flag === 'policy' ? !['missing', 'if_not_present'].includes(policy) : flag === 'always';
+  return flag === 'policy'
+    ? !['missing', 'if_not_present', 'never', 'build'].includes(policy)
+    : flag === 'always';
 }
 
 /** The services to remove, by their names in the cluster. Those of inactive profiles are no orphans. */

@@ -17,10 +17,7 @@ interface UpFlags extends PreparationFlags, DisplayFlags {
   readonly detach?: boolean;
   readonly wait?: boolean;
   readonly waitTimeout?: string;
-  readonly dryRun?: boolean;
   readonly format?: string;
-  readonly planVersion?: string;
-  readonly withRegistryAuth?: boolean;
   readonly resolveImage: boolean;
 }
 
@@ -32,7 +29,10 @@ export function addUp(compose: Command, context: Context): void {
     .option('-d, --detach', 'exit when the containers have started')
     .option('--wait', 'exit when the services are running and healthy')
     .option('--wait-timeout <seconds>', 'fail when -d or --wait has waited this long')
-    .option('--dry-run', 'show the plan without applying it')
+    .option('--build', 'build the images with Docker on this machine, and send them to the cluster')
+    .option('--no-build', 'do not build an image, even if it is missing')
+    .option('--quiet-build', 'do not show the output of builds')
+    .option('--dry-run', 'show the plan without building or applying it')
     .addOption(new Option('--format <format>', 'output format of --dry-run').choices(['json']))
     .addOption(
       new Option('--plan-version <version>', 'deploy only if --dry-run still gives this version').conflicts(
@@ -61,8 +61,7 @@ export function addUp(compose: Command, context: Context): void {
     .option('--with-registry-auth', 'send registry authentication details to the nodes')
     .option('--timestamps', 'show timestamps in the logs');
   // What these ask for is always the case.
-  for (const flag of ['--no-build', '--quiet-pull', '-y, --yes'])
-    command.addOption(new Option(flag).hideHelp());
+  for (const flag of ['--quiet-pull', '-y, --yes']) command.addOption(new Option(flag).hideHelp());
   refuseUnsupported(displayOptions(command));
   command.action((services: string[], flags: UpFlags) =>
     up(context, compose.opts<ProjectFlags>(), services, flags),
@@ -72,10 +71,7 @@ export function addUp(compose: Command, context: Context): void {
 function refuseUnsupported(command: Command): void {
   const refuse = (flags: string[], instead: string) =>
     refuseFlags(command, flags, `is not supported: ${instead}`);
-  refuse(
-    ['--build', '-w, --watch'],
-    'run `docker compose build --push`, then `shoal compose up --pull always`',
-  );
+  refuse(['-w, --watch'], 'run `shoal compose up --build` after a change');
   refuse(
     ['--abort-on-container-exit', '--abort-on-container-failure', '--exit-code-from <service>'],
     'use --wait, which fails when a service fails, then `shoal compose down`',
@@ -104,7 +100,7 @@ async function up(
   if (flags.waitTimeout !== undefined && !(isDetached && /^\d+$/.test(flags.waitTimeout))) {
     throw new UsageError('--wait-timeout takes a number of seconds, and needs --wait or -d');
   }
-  const { compiled, before, selected, attached, pulls, prune } = await prepareStack(
+  const { compiled, before, selected, attached, pulls, prune, hasNewImages } = await prepareStack(
     context,
     projectFlags,
     services,
@@ -113,7 +109,8 @@ async function up(
   const resolveImage = !flags.resolveImage ? 'never' : pulls ? 'always' : 'changed';
   const complete = imageVolumeStep(context, before, selected, flags);
   const request = { ...flags, prune, resolveImage, complete } as const;
-  if (flags.dryRun) return printPlan(context, before.name, compiled, request, 'compose up');
+  if (flags.dryRun)
+    return printPlan(context, before.name, compiled, request, hasNewImages ? null : 'compose up');
   await deployStack(context, before.name, compiled, { ...request, detach: true });
   const interrupt = new AbortController();
   const onInterrupt = () => {

@@ -133,9 +133,13 @@ export function addCreate(service: Command, context: Context): void {
 async function withResolvedImage(
   given: ServiceSpec,
   flags: ServiceFlags,
-  { lookUp }: RegistryAccess,
+  access: RegistryAccess,
 ): Promise<ServiceSpec> {
-  const { spec, warnings } = await resolveImage(given, flags.resolveImage === false ? undefined : lookUp);
+  const { spec, warnings, notes } = await resolveImage(
+    given,
+    flags.resolveImage === false ? undefined : access,
+  );
+  for (const note of notes) printNote(note);
   printWarnings(warnings);
   return spec;
 }

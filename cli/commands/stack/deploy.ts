@@ -48,13 +48,13 @@ export async function deployStack(
   await waitForStack(context, name, done, flags);
 }
 
-/** `command`: the one that applies the plan. */
+/** `command`: the one that applies the plan; null when the deploy would differ from it. */
 export async function printPlan(
   context: Context,
   name: string,
   compiled: CompiledStack,
   flags: PlanFlags,
-  command = 'stack deploy',
+  command: string | null = 'stack deploy',
 ): Promise<void> {
   const body = await requestOf(context, name, compiled, flags);
   const plan = await context.client().post<DeployAnswer & Plan>(`${stackPath(name)}/plan`, body);
@@ -65,12 +65,13 @@ export async function printPlan(
   for (const { Kind, Name } of others(plan.Updated)) print(`update ${Kind} ${Name}`);
   printServices(plan.Services);
   for (const { Kind, Name } of plan.Unchanged) print(`leave ${Kind} ${Name}`);
-  print(`Nothing was changed. To apply exactly this plan: ${command} --plan-version ${plan.Version}`);
+  const advice = command ? ` To apply exactly this plan: ${command} --plan-version ${plan.Version}` : '';
+  print(`Nothing was changed.${advice}`);
 }
 
 async function requestOf(context: Context, name: string, compiled: CompiledStack, flags: RequestFlags) {
   const client = context.client();
-  const { lookUp, headersOf } = registryAccess(
+  const access = registryAccess(
     client,
     flags.withRegistryAuth === true,
     compiled.services.map(imageOf),
@@ -78,15 +79,16 @@ async function requestOf(context: Context, name: string, compiled: CompiledStack
   );
   const { resolveImage = 'always', prune = false } = flags;
   const deployed = await client.get<Service[]>('/services', { filters: servicesFilter(name) });
-  const { specs, warnings } = await resolveStackImages(
+  const { specs, warnings, notes } = await resolveStackImages(
     compiled.services,
     deployed.map(({ Spec }) => Spec),
     resolveImage,
-    lookUp,
+    access,
   );
+  for (const note of notes) printNote(note);
   printWarnings(warnings);
   const credentials = specs.flatMap((spec) => {
-    const header = headersOf(imageOf(spec))['X-Registry-Auth'];
+    const header = access.headersOf(imageOf(spec))['X-Registry-Auth'];
     return header === undefined ? [] : [[spec.Name, header]];
   });
   const services = (await flags.complete?.(specs, Object.fromEntries(credentials))) ?? specs;

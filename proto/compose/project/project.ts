@@ -36,6 +36,7 @@ type Bytes = string | number;
 
 export interface ProjectService extends Section {
   readonly attach?: boolean;
+  readonly build?: Section & { readonly platforms?: readonly string[] };
   readonly command?: readonly string[] | null;
   readonly container_name?: string;
   readonly cpu_period?: number;
@@ -61,6 +62,7 @@ export interface ProjectService extends Section {
   readonly pids_limit?: number;
   readonly platform?: string;
   readonly ports?: readonly (Section & { readonly published?: string | number })[];
+  readonly profiles?: readonly string[];
   readonly pull_policy?: string;
   readonly restart?: string;
   readonly scale?: number;

@@ -1,6 +1,7 @@
 /** Translates a service of a project to a service of a stack file, and adds to its spec what stack files can't say. */
 import type { ContainerSpec, Mount, ServiceSpec, TaskSpec } from '../../objects/objects.ts';
 import { present } from '../scope.ts';
+import { builderOf, imageNameOf } from './builds.ts';
 import { deployOf } from './deploy.ts';
 import { connectionsOf } from './networks.ts';
 import {
@@ -73,6 +74,7 @@ export function serviceOf(translation: Translation, name: string, service: Proje
       service.environment &&
       mapValues(service.environment, (value) => value?.replaceAll('{{', '{{"{{"}}') ?? null),
     healthcheck: service.healthcheck?.disable ? { disable: true } : service.healthcheck,
+    image: imageNameOf(translation.project.name, name, service),
     security_opt: service.security_opt?.filter((option) => !/^no-new-privileges[:=]false$/.test(option)),
     tmpfs: service.tmpfs?.map((entry) => entry.replace(execOption, '')),
     // Compose leaves out limits of 0.
@@ -102,30 +104,21 @@ function isPassedOn(translation: Translation, name: string, key: string, value: 
 function checkImage(
   translation: Translation,
   name: string,
-  { build, image, pull_policy: policy }: ProjectService,
+  { image, pull_policy: policy }: ProjectService,
 ): void {
   const path = ['services', name];
-  const push = 'run `docker compose build --push`';
-  if (build && !image) {
-    translation.refuse(
-      [...path, 'build'],
-      `images are not built: set image to a name in a registry that the nodes reach, and ${push}`,
-    );
-  } else if (image && /[^\w.:@/[\]-]|[:/]$/.test(image)) {
+  const isBuilt = () => builderOf(translation.project, translation.allServices, name) !== undefined;
+  if (image && /[^\w.:@/[\]-]|[:/]$/.test(image)) {
     translation.refuse(
       [...path, 'image'],
       `"${image}" is not the name of an image: write [REGISTRY/]NAME[:TAG], and set the variables that it uses`,
     );
-  } else if (policy === 'never' || policy === 'build') {
+  } else if ((policy === 'never' || policy === 'build') && !isBuilt()) {
     translation.refuse(
       [...path, 'pull_policy'],
-      'nodes always try to pull an image: push it to a registry that they reach, and remove this key',
+      `nodes always try to pull an image that the project doesn't build: run \`shoal image push ${image}\`, and remove this key`,
     );
-  } else if (build)
-    translation.warn(
-      [...path, 'build'],
-      `not built: the nodes pull ${image}; to deploy a change, ${push} first, and add --pull always`,
-    );
+  }
 }
 
 /** In a spec, an empty entrypoint means that of the image. */

@@ -242,6 +242,6 @@ describe('shoal compose', function () {
     assert.match(await failure('up', env), /can't read the project: .*IMAGE is missing a value: set it/);
     project.write('.env', 'PASSWORD="hunter2\n');
     assert.match(await failure('up'), /\.env: line \d: unterminated quoted value\n$/);
-    assert.match(await failure('up --build'), /--build is not supported: run `docker compose build --push`/);
+    assert.match(await failure('up --watch'), /--watch is not supported: run `shoal compose up --build`/);
   });
 });

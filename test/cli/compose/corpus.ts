@@ -1,5 +1,5 @@
 /**
- * Plans each public project of the corpus as `shoal compose up --dry-run` does, and counts the refusals by cause. It takes
+ * Plans each public project of the corpus as `shoal compose up --build --dry-run` does, and counts the refusals by cause. It takes
  * some minutes, so translation.test.ts runs it only on request:
  *
  *     SHOAL_COMPOSE_CORPUS=1 npx mocha --exit dist/test/cli/compose/translation.test.js
@@ -58,7 +58,7 @@ async function supplyExternals(client: ApiClient, project: Project): Promise<str
   return paths;
 }
 
-/** As `shoal compose up --dry-run`, but in this process, which takes half the time. */
+/** As `shoal compose up --build --dry-run`, but in this process, which takes half the time. */
 async function refusalOf(
   client: ApiClient,
   cwd: string,
@@ -68,7 +68,7 @@ async function refusalOf(
   process.chdir(cwd);
   replaceEnvironment({ ...env, PATH: composeFolder });
   try {
-    const flags = { recreate: true, deps: true, pull: 'policy' } as const;
+    const flags = { recreate: true, deps: true, pull: 'policy', build: true, dryRun: true } as const;
     const { before, compiled } = await prepareStack(
       { client: () => client, clock: realClock },
       {},
@@ -126,9 +126,11 @@ async function planAll(root: string, daemon: TestDaemon): Promise<number> {
       count.unsupplied += 1;
       continue;
     }
-    const needsBuild = Object.values(project.services).some(({ build, image }) => build && !image);
-    count[refusal === undefined ? 'planned' : needsBuild ? 'builds' : 'refused'] += 1;
-    if (refusal === undefined || needsBuild) continue;
+    count[refusal === undefined ? 'planned' : 'refused'] += 1;
+    if (refusal === undefined) {
+      if (Object.values(project.services).some(({ build }) => build)) count.builds += 1;
+      continue;
+    }
     console.log(`${folder}\n${refusal.replace(/^/gm, '    ')}`);
     const cause = causeOf(refusal.split('\n')[0]!);
     causes.set(cause, (causes.get(cause) ?? 0) + 1);
@@ -138,15 +140,14 @@ async function planAll(root: string, daemon: TestDaemon): Promise<number> {
     `\nLeft out: ${count.unread} that Compose rejects, ${count.unsupplied} that need files outside of the project.`,
   );
   console.log(
-    `Planned: ${count.planned}, which is ${(share * 100).toFixed(1)} % of those that need no build. Refused:`,
+    `Planned: ${count.planned} (${(share * 100).toFixed(1)} %), of which ${count.builds} have a build. Refused: ${count.refused}`,
   );
-  console.log(`${String(count.builds).padStart(4)}  a service has build and no image`);
   for (const [cause, times] of [...causes].sort(([, a], [, b]) => b - a))
     console.log(`${String(times).padStart(4)}  ${cause}`);
   return share;
 }
 
-/** Prints the refusals. Returns the share that gave a plan, of the projects that need no build. */
+/** Prints the refusals. Returns the share that gave a plan. */
 export async function planCorpus(): Promise<number> {
   if (corpus === undefined) throw new Error(whyNoCorpus);
   const root = mkdtempSync(join(tmpdir(), 'shoal-corpus-'));

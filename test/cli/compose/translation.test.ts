@@ -170,7 +170,6 @@ describe('the translation of a Compose project', () => {
             'networks.default.driver_opts.com.docker.network.bridge.enable_icc',
             'networks.lan.driver',
             'services.blank.image',
-            'services.built.build',
             'services.client.network_mode',
             'services.client.pid',
             'services.dns.networks.lan.ipv4_address',
@@ -204,7 +203,7 @@ describe('the translation of a Compose project', () => {
   });
 
   if (process.env.SHOAL_COMPOSE_CORPUS) {
-    it('plans at least 95 % of the public projects that need no build', async () => {
+    it('plans at least 95 % of the public projects', async () => {
       assert.ok((await planCorpus()) >= 0.95);
     }).timeout(0);
   }

@@ -113,7 +113,7 @@ describe('compose: files', () => {
     );
     const expected = [
       'compose.yml:8: services.web.user: the WHO variable is not set: defaulting to a blank string',
-      'compose.yml:4: services.web.build: ignored: a stack does not build; push the image first',
+      'compose.yml:4: services.web.build: ignored: a stack does not build; push the image first, or use `shoal compose up --build`',
       'compose.yml:5: services.web.container_name: ignored: other services find this one as web, not by its container name; add an alias under networks, or use `shoal compose up`',
       'compose.yml:9: networks.idle: not created: no service uses it',
     ];

@@ -7,7 +7,7 @@ import { resolveStackImages } from '../../../../proto/images/resolution.ts';
 import type { Service } from '../../../../proto/objects/objects.ts';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
 import { decodeTextFile } from '../../../../proto/syntax/text-file.ts';
-import { call, lookUpImage } from '../data/api.ts';
+import { call, imageSources } from '../data/api.ts';
 import { href } from '../data/route.ts';
 import { Checkbox, Field, Problem, TextArea } from '../parts/elements.tsx';
 import { Action, Dialog } from './dialog.tsx';
@@ -29,10 +29,15 @@ async function planOf(name: string, text: string, variables: string[], files: Fi
   const compiled = await compile(name, text, variables, files);
   const query = new URLSearchParams({ filters: servicesFilter(name) });
   const deployed = (await call<Service[]>('GET', `/services?${query}`)).map(({ Spec }) => Spec);
-  const { specs, warnings } = await resolveStackImages(compiled.services, deployed, 'always', lookUpImage);
+  const { specs, warnings, notes } = await resolveStackImages(
+    compiled.services,
+    deployed,
+    'always',
+    imageSources,
+  );
   const body = deployBody({ ...compiled, services: specs }, prune);
   const plan = await call<Plan & DeployAnswer>('POST', `/stacks/${name}/plan`, body);
-  const Warnings = [...compiled.warnings, ...warnings, ...(plan.Warnings ?? [])];
+  const Warnings = [...compiled.warnings, ...notes, ...warnings, ...(plan.Warnings ?? [])];
   return { body, plan: { ...plan, Warnings } };
 }
 

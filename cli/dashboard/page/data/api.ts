@@ -3,7 +3,7 @@
 import { effect, signal, untracked } from '@preact/signals';
 import { useEffect, useState } from 'preact/hooks';
 import { errorCodeHeader, errorOfResponse } from '../../../../proto/api/http-errors.ts';
-import { type LookUp, lookUpTimeoutMs } from '../../../../proto/images/resolution.ts';
+import { type ImageSources, type LookUp, lookUpTimeoutMs } from '../../../../proto/images/resolution.ts';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
 import { delay } from './clock.ts';
 
@@ -28,13 +28,15 @@ export async function call<T>(method: string, path: string, body?: unknown): Pro
 }
 
 /** The page has no logins, so it finds the digests of public images only. */
-export const lookUpImage: LookUp = async (path) => {
+const lookUp: LookUp = async (path) => {
   const signal = AbortSignal.timeout(lookUpTimeoutMs);
   const response = await open(path, { signal }).catch((error) => {
     throw signal.aborted ? new Error(`no answer within ${lookUpTimeoutMs / 1000} s`) : error;
   });
   return response.json();
 };
+
+export const imageSources: ImageSources = { lookUp, listImages: () => call('GET', '/swarm/images') };
 
 export async function* chunksOf(response: Response): AsyncGenerator<Uint8Array> {
   const reader = response.body!.getReader();

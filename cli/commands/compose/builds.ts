@@ -1,0 +1,231 @@
+/** Gets the images of a project that have a `build`. In: compiled specs. Out: specs that name images which the cluster has. */
+import type { ListedImage } from '../../../proto/api/images.ts';
+import {
+  buildPlatformOf,
+  type ImageSource,
+  keptSpecOf,
+  type ProjectBuild,
+  sourceOf,
+} from '../../../proto/compose/project/builds.ts';
+import { type Project, serviceName } from '../../../proto/compose/project/project.ts';
+import { clusterHost, clusterNameOf } from '../../../proto/images/cluster-images.ts';
+import { parsePlatform, platformName, platformsOfNodes } from '../../../proto/images/platforms.ts';
+import { imageOf, resolveImage, withImage } from '../../../proto/images/resolution.ts';
+import type { ClusterNode, Platform, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
+import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Context } from '../../client/command-context.ts';
+import { registryAccess } from '../../client/image-look-up.ts';
+import {
+  enginePlatform,
+  hasBuildx,
+  inspectImage,
+  inspectPlatform,
+  type LocalImage,
+} from '../../client/local-docker.ts';
+import { printNote } from '../../output/output.ts';
+import { UsageError } from '../../usage-error.ts';
+import { explainOldManager, pushImage } from '../image/push.ts';
+import type { ComposePlugin } from './compose-plugin.ts';
+import type { StackState } from './stack-state.ts';
+
+export interface BuildFlags {
+  readonly build?: boolean;
+  readonly quietBuild?: boolean;
+  readonly dryRun?: boolean;
+  readonly planVersion?: string;
+  readonly resolveImage?: boolean;
+  readonly withRegistryAuth?: boolean;
+}
+
+export interface BuildRequest {
+  readonly plugin: ComposePlugin;
+  /** With the services that are not deployed now, which a build may refer to. */
+  readonly whole: Project;
+  readonly stack: StackState;
+  readonly builds: readonly ProjectBuild[];
+  readonly specs: readonly ServiceSpec[];
+  /** The services whose tags are resolved again, by their names in the cluster. */
+  readonly pulled: ReadonlySet<string>;
+  readonly flags: BuildFlags;
+}
+
+/** An image that is to be sent to the cluster. */
+interface Delivery {
+  readonly build: ProjectBuild;
+  readonly source: ImageSource;
+  readonly platform: string;
+}
+
+/**
+ * Builds and sends what is needed, and changes no service. With `--dry-run` it does neither, and the specs name such images
+ * without a digest. `hasNewImages` says whether there are any.
+ */
+export async function withBuiltImages(
+  context: Context,
+  request: BuildRequest,
+): Promise<{ specs: ServiceSpec[]; hasNewImages: boolean }> {
+  const { stack, builds, flags } = request;
+  const specs = new Map(request.specs.map((spec) => [spec.Name, spec]));
+  const setImage = (service: string, image: string, platforms: readonly Platform[]) => {
+    const name = serviceName(stack.name, service);
+    specs.set(name, withImage(specs.get(name)!, image, platforms));
+  };
+  const sources = await Promise.all(builds.map((build) => findSource(context, request, build)));
+  for (const build of builds.filter((_, at) => sources[at] === 'keep')) {
+    for (const service of build.services) {
+      const kept = keptSpecOf(build, stack.name, service);
+      if (kept) setImage(service, imageOf(kept), kept.TaskTemplate.Placement?.Platforms ?? []);
+    }
+  }
+  const needed = builds
+    .map((build, at) => ({ build, source: sources[at]! }))
+    .filter(({ source }) => source === 'build' || source === 'send');
+  if (needed.length === 0) return { specs: [...specs.values()], hasNewImages: false };
+
+  const { deliveries, native } = await planDeliveries(context, request, needed);
+  if (!flags.dryRun) await runBuilds(request, deliveries, native);
+  for (const delivery of deliveries) {
+    const { Reference, Platform } = flags.dryRun
+      ? announce(delivery)
+      : await send(context, stack.name, delivery);
+    for (const service of delivery.build.services) setImage(service, Reference, [Platform]);
+  }
+  return { specs: [...specs.values()], hasNewImages: true };
+}
+
+function specsOf({ stack, specs }: BuildRequest, { services }: ProjectBuild): ServiceSpec[] {
+  return services.map((name) => specs.find(({ Name }) => Name === serviceName(stack.name, name))!);
+}
+
+async function findSource(
+  context: Context,
+  request: BuildRequest,
+  build: ProjectBuild,
+): Promise<ImageSource> {
+  const { flags, pulled } = request;
+  const specs = specsOf(request, build);
+  const facts = { buildFlag: flags.build, isPulled: specs.some(({ Name }) => pulled.has(Name)) };
+  const source = sourceOf(build, facts);
+  if (source !== 'ask') return source;
+  if (flags.resolveImage === false) return 'pull';
+  // The deploy warns of a missing login.
+  const access = registryAccess(context.client(), flags.withRegistryAuth === true, [build.image], () => {});
+  const isInRegistry = imageOf((await resolveImage(specs[0]!, access)).spec).includes('@');
+  if (!isInRegistry) printNote(`No registry gives the cluster ${build.image}, so it is not pulled.`);
+  return sourceOf(build, { ...facts, isInRegistry });
+}
+
+/** Throws before anything is built when the result could not be deployed. */
+async function planDeliveries(
+  context: Context,
+  request: BuildRequest,
+  needed: readonly Omit<Delivery, 'platform'>[],
+): Promise<{ deliveries: Delivery[]; native: string | undefined }> {
+  const { stack, flags } = request;
+  if (flags.planVersion !== undefined) {
+    throw new UsageError(
+      `--plan-version can't be used when ${needed[0]!.build.image} has to be built or sent, because the plan lacks its digest: leave the flag out`,
+    );
+  }
+  const nodes = stack.nodes.filter(canPull);
+  // A plan needs no engine, unless the nodes leave a choice.
+  const asksEngine = !flags.dryRun || platformsOfNodes(nodes).length > 1;
+  const [native] = await Promise.all([
+    asksEngine ? enginePlatform().then(platformName) : undefined,
+    context.client().get('/swarm/images').catch(explainOldManager),
+  ]);
+  if (nodes.length === 0) {
+    throw new ShoalError(
+      'failed-precondition',
+      'no node can pull an image that the cluster keeps: upgrade shoald on the nodes, or push the image to a registry',
+    );
+  }
+  const deliveries = needed.map(({ build, source }) => {
+    const { image, builder, overruled } = build;
+    if (clusterNameOf(image) === undefined || image.includes('@')) {
+      throw new ShoalError(
+        'invalid-argument',
+        `services.${builder}: a build can't get the name ${image}: set image to NAME[:TAG] in lowercase`,
+      );
+    }
+    const { platform, others } = buildPlatformOf(build, specsOf(request, build), nodes, native);
+    if (others.length > 0)
+      printNote(
+        `${image} is for ${platform}, so nodes with ${others.join(' or ')} don't run it. To choose, set platform.`,
+      );
+    for (const name of overruled)
+      printNote(
+        `Warning: services.${name}.build is not used, because ${builder} builds ${image} too. Give ${name} another image.`,
+      );
+    return { build, source, platform };
+  });
+  return { deliveries, native };
+}
+
+function canPull({ Description }: ClusterNode): boolean {
+  return hasCapability(Description.Engine.Labels, 'images');
+}
+
+function announce({ build, source, platform }: Delivery): Pick<ListedImage, 'Reference' | 'Platform'> {
+  const [verb, step] = source === 'build' ? ['built', 'the build'] : ['sent', 'it is sent'];
+  printNote(
+    `${build.image} would be ${verb} for ${platform}. Its digest is unknown before ${step}: if it changes, the tasks of ${build.services.join(', ')} are replaced.`,
+  );
+  return { Reference: `${clusterHost}/${clusterNameOf(build.image)}`, Platform: parsePlatform(platform) };
+}
+
+/** One run of Compose for each platform. */
+async function runBuilds(
+  { plugin, whole, flags }: BuildRequest,
+  deliveries: readonly Delivery[],
+  native: string | undefined,
+) {
+  const built = deliveries.filter(({ source }) => source === 'build');
+  for (const platform of new Set(built.map((one) => one.platform))) {
+    const builders = built.filter((one) => one.platform === platform).map(({ build }) => build.builder);
+    if (plugin.build(builders, platform, whole, flags.quietBuild === true)) continue;
+    const lines = [`docker compose build failed for ${builders.join(', ')}, and no service was changed`];
+    if (!(await hasBuildx())) {
+      lines.push(
+        "Docker's plugin buildx is missing, which most builds need. Install the package docker-buildx-plugin from Docker's repository, or docker-buildx on Debian 13 and Ubuntu.",
+      );
+    }
+    if (platformName(parsePlatform(platform)) !== native) {
+      lines.push(
+        `The nodes need ${platform}, and this Docker is ${native}. RUN then needs emulation (the package qemu-user-static), or select an engine of that platform with DOCKER_HOST.`,
+      );
+    }
+    throw new ShoalError('failed-precondition', lines.join('\n'));
+  }
+}
+
+async function send(context: Context, Stack: string, delivery: Delivery): Promise<ListedImage> {
+  return pushImage(context, await localImageFor(delivery), {
+    Name: delivery.build.image,
+    Stack,
+    IsTagged: false,
+  });
+}
+
+async function localImageFor({ build, source, platform }: Delivery): Promise<LocalImage> {
+  const refuse = (problem: string, remedy: string) =>
+    new ShoalError(
+      'failed-precondition',
+      `services.${build.builder}: ${problem}: ${source === 'send' ? 'leave out --no-build' : remedy}`,
+    );
+  const image = await inspectImage(build.image).catch((error) => {
+    if (!isShoalError(error, 'not-found')) throw error;
+    throw refuse(
+      `Docker on this machine has no image ${build.image}`,
+      'select a builder that loads its results into the engine, with "docker buildx use default"',
+    );
+  });
+  if (platformName(image.platform) === platformName(parsePlatform(platform))) return image;
+  const other = image.isIndex ? await inspectPlatform(image, platform) : undefined;
+  if (other) return other;
+  throw refuse(
+    `${build.image} is for ${platformName(image.platform)}, but its nodes need ${platform}`,
+    'build with buildx, and remove --platform from the last FROM of the Dockerfile',
+  );
+}
