@@ -16,3 +16,24 @@ export function architecture(name: string | undefined): string {
   const lower = (name ?? '').toLowerCase();
   return architectureNames[lower] ?? lower;
 }
+
+/** Such as `linux/amd64`, for a node or an image. */
+export function platformName({ OS, Architecture }: Platform): string {
+  return `${OS.toLowerCase()}/${architecture(Architecture)}`;
+}
+
+/** Reads `[OS/]ARCHITECTURE[/VARIANT]`. */
+export function parsePlatform(text: string): Platform {
+  const [OS = '', Architecture = ''] = text.includes('/') ? text.split('/') : ['linux', text];
+  return { Architecture: architecture(Architecture), OS };
+}
+
+/** The names of the nodes' platforms, the most frequent first. A node that has not registered yet has none. */
+export function platformsOfNodes(nodes: readonly { Description: { Platform: Platform } }[]): string[] {
+  const names = nodes
+    .map(({ Description }) => Description.Platform)
+    .filter(({ Architecture }) => Architecture)
+    .map(platformName);
+  const count = (name: string) => names.filter((one) => one === name).length;
+  return [...new Set(names)].sort((a, b) => count(b) - count(a) || a.localeCompare(b));
+}

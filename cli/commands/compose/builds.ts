@@ -9,10 +9,10 @@ import {
 } from '../../../proto/compose/project/builds.ts';
 import { type Project, serviceName } from '../../../proto/compose/project/project.ts';
 import { clusterHost, clusterNameOf } from '../../../proto/images/cluster-images.ts';
-import { parsePlatform, platformName, platformsOfNodes } from '../../../proto/images/platforms.ts';
 import { imageOf, resolveImage, withImage } from '../../../proto/images/resolution.ts';
 import type { ClusterNode, Platform, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
+import { parsePlatform, platformName, platformsOfNodes } from '../../../proto/options/platforms.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';

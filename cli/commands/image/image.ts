@@ -2,8 +2,8 @@
 import type { Command } from 'commander';
 import type { ImageRemoval, ListedImage } from '../../../proto/api/images.ts';
 import { clusterNameOf } from '../../../proto/images/cluster-images.ts';
-import { platformName, platformsOfNodes } from '../../../proto/images/platforms.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
+import { platformName, platformsOfNodes } from '../../../proto/options/platforms.ts';
 import { type Context, forEach, listOptions } from '../../client/command-context.ts';
 import { inspectImage, inspectPlatform, type LocalImage } from '../../client/local-docker.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';

@@ -3,11 +3,11 @@
  * the flags of `compose up`. Out: where each image comes from, and the platform to build it for. Pure.
  */
 import { clusterDigestOf } from '../../images/cluster-images.ts';
-import { parsePlatform, platformName, platformsOfNodes } from '../../images/platforms.ts';
 import { fullImageName } from '../../images/references.ts';
 import { imageOf, isPinnedFrom } from '../../images/resolution.ts';
 import type { ClusterNode, ServiceSpec } from '../../objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../options/placement-constraint.ts';
+import { parsePlatform, platformName, platformsOfNodes } from '../../options/platforms.ts';
 import { ShoalError } from '../../runtime/errors.ts';
 import { type Project, type ProjectService, serviceName } from './project.ts';
 
