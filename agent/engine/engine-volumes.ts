@@ -30,6 +30,23 @@ export interface VolumeContainer {
   readonly isStartPrevented: boolean;
 }
 
+/** A container that need not be a task. */
+export interface HostContainer {
+  readonly name: string;
+  readonly labels: Readonly<Record<string, string>>;
+  /** Also while it is paused or restarts. */
+  readonly isRunning: boolean;
+  readonly anonymousVolumes: readonly { readonly target: string; readonly directory?: string | undefined }[];
+}
+
+/** What other programs than the agent have on the engine's host. */
+export interface EngineHost {
+  /** Running or not. Each of `labels` is `KEY` or `KEY=VALUE`. */
+  containers(labels: readonly string[]): Promise<HostContainer[]>;
+  /** Whether a path means the same in this process as in a bind mount. */
+  sharesFiles(): Promise<boolean>;
+}
+
 export interface EngineVolumes {
   /** Without anonymous volumes. */
   list(): Promise<EngineVolume[]>;

@@ -11,7 +11,7 @@ import type { Duplex } from 'node:stream';
 import type { ExecCommand } from '../../proto/engine/exec-command.ts';
 import type { GenericResource, Platform } from '../../proto/objects/objects.ts';
 import type { DiskUse } from './disk-fullness.ts';
-import type { EngineVolumes } from './engine-volumes.ts';
+import type { EngineHost, EngineVolumes } from './engine-volumes.ts';
 
 /** The request for a container in the engine's format; made by container-spec.ts. */
 export interface ContainerRequest {
@@ -262,6 +262,8 @@ export interface Engine {
   readonly volumes: EngineVolumes;
   /** Absent where the engine has no disk. */
   readonly storage?: EngineStorage;
+  /** Absent where the engine is part of this process. */
+  readonly host?: EngineHost;
   describe(): Promise<EngineDescription>;
   /**
    * Pulls the image with `registryAuth` (Docker's X-Registry-Auth value, base64url) when necessary; when that

@@ -83,6 +83,8 @@ export interface Task extends Meta<TaskId> {
     Eviction?: { Reason: string; isUnreachable?: true; isForVolume?: true };
     /** Why it is moved to another node; its replacement is started first, while it still runs. */
     Move?: { Reason: string };
+    /** It has ended, and a user has asked for another task in its slot, whatever the restart policy says. */
+    IsRestartRequested?: true;
     /** When this task's Status first reached running; ms since the epoch. Kept by the store. */
     RunningSince?: number;
     /** When this task's Status first was terminal; ms since the epoch. Kept by the store. */

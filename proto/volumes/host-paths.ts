@@ -43,6 +43,8 @@ export interface HostReport {
   /** The values of `hostPathLabel`, by the volume's name. */
   readonly VolumePaths: Readonly<Record<string, string>>;
   readonly Containers: readonly ComposeContainer[];
+  /** What `docker compose` has created and may outlive its containers, such as `volume shop_db`. None names a directory. */
+  readonly Leftovers?: readonly string[];
 }
 
 /** An element of the response. A node that was not asked or did not answer has only a problem and volumes. */

@@ -31,6 +31,7 @@ import { type InspectAnswer, stateOf } from './container-state.ts';
 import { addressesInUse, containersAt } from './docker-addresses.ts';
 import { followEvents } from './docker-events.ts';
 import { DockerExecs } from './docker-execs.ts';
+import { DockerHost } from './docker-host.ts';
 import { DockerImages } from './docker-images.ts';
 import { DockerPauses } from './docker-pauses.ts';
 import { DockerStats } from './docker-stats.ts';
@@ -65,6 +66,7 @@ export interface DockerEngineOptions {
 export class DockerEngine implements Engine {
   readonly copies: EngineCopies;
   readonly execs: DockerExecs;
+  readonly host: DockerHost;
   readonly meter: DockerStats;
   readonly pauses: DockerPauses | undefined;
   readonly storage: DockerStorage;
@@ -81,6 +83,7 @@ export class DockerEngine implements Engine {
     this.#address = options.address;
     this.#api = new EngineClient({ clock: options.clock, connectEngine: () => this.connect() });
     this.execs = new DockerExecs(this.#api);
+    this.host = new DockerHost(this.#api);
     this.meter = new DockerStats(this.#api);
     const { pauseProgram, address } = options;
     this.pauses = pauseProgram && new DockerPauses(this.#api, [...pauseProgram, '--engine', address]);

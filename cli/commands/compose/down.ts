@@ -5,7 +5,7 @@ import type { Command } from 'commander';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
 import type { ListedVolume, RemoveResponse } from '../../../proto/api/volumes.ts';
 import type { Project } from '../../../proto/compose/project/project.ts';
-import { declaredVolumes, volumesToRemove } from '../../../proto/compose/project/removal.ts';
+import { declaredVolumes, unknownOrphans, volumesToRemove } from '../../../proto/compose/project/removal.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, forEach } from '../../client/command-context.ts';
@@ -63,6 +63,7 @@ async function down(
   const project = plugin?.project(names);
   const stack = await fetchStack(context, name ?? project!.name);
   const known = flags.removeOrphans ? plugin?.withAllProfiles()?.services : undefined;
+  if (flags.removeOrphans && plugin && !known) throw unknownOrphans();
   const isSelected = (one: ServiceState) =>
     names.length > 0 ? names.includes(one.name) : !project || Object.hasOwn(project.services, one.name);
   if (!project) servicesNamed(stack, names);

@@ -3,6 +3,7 @@ import type { CompiledStack } from '../../../proto/compose/compose.ts';
 import { buildsOf } from '../../../proto/compose/project/builds.ts';
 import { type Project, serviceName } from '../../../proto/compose/project/project.ts';
 import { type DeployedService, specsToDeploy } from '../../../proto/compose/project/redeploy.ts';
+import { unknownOrphans } from '../../../proto/compose/project/removal.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
@@ -14,7 +15,7 @@ import { findVolume } from '../volume/volume-requests.ts';
 import { type BuildFlags, withBuiltImages } from './builds.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { resolveMounts } from './mounts/resolve-mounts.ts';
-import { fetchStack, hasExited, type StackState } from './stack-state.ts';
+import { fetchStack, needsNewRun, type StackState } from './stack-state.ts';
 
 export interface PreparationFlags extends BuildFlags {
   readonly removeOrphans?: boolean;
@@ -142,10 +143,7 @@ function orphansOf(
 ): string[] {
   if (!whole) {
     if (!removeOrphans) return [];
-    throw new ShoalError(
-      'failed-precondition',
-      '--remove-orphans needs the services of all profiles: fix what `docker compose --profile "*" config` reports',
-    );
+    throw unknownOrphans();
   }
   const orphans = stack.services
     .filter(({ name }) => !Object.hasOwn(whole.services, name))
@@ -168,7 +166,7 @@ async function deployedServices(context: Context, stack: StackState): Promise<Ma
         Target: nameOf(one.Target),
       }));
       const spec = { ...Spec, TaskTemplate: { ...Spec.TaskTemplate, Networks } };
-      return [Spec.Name, { spec, hasExited: progress.slots.some(({ task }) => hasExited(task)) }];
+      return [Spec.Name, { spec, hasExited: needsNewRun({ progress }) }];
     }),
   );
 }

@@ -74,6 +74,12 @@ export function hasExited(task: ListedTask | undefined): boolean {
   return task !== undefined && isTerminal(task.Status.State);
 }
 
+/** Whether only a new run of the whole service starts its exited replicas: all have exited, or it is a job. */
+export function needsNewRun({ progress: { slots, isJob } }: Pick<ServiceState, 'progress'>): boolean {
+  const exited = slots.filter(({ task }) => hasExited(task));
+  return exited.length > 0 && (isJob || exited.length === slots.length);
+}
+
 export interface Replica {
   /** Starting with 1; of a global service, in the order of its nodes' ids. */
   readonly index: number;

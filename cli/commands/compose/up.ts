@@ -7,6 +7,7 @@ import { oneLine, printNote } from '../../output/output.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
 import { deployStack, printPlan } from '../stack/deploy.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
+import { printExited, startExited } from './exited-replicas.ts';
 import { type DisplayFlags, displayOptions, printLogs } from './logs.ts';
 import { imageVolumeStep } from './mounts/image-volumes.ts';
 import { type PreparationFlags, prepareStack } from './preparation.ts';
@@ -109,9 +110,11 @@ async function up(
   const resolveImage = !flags.resolveImage ? 'never' : pulls ? 'always' : 'changed';
   const complete = imageVolumeStep(context, before, selected, flags);
   const request = { ...flags, prune, resolveImage, complete } as const;
+  if (flags.dryRun) printExited(before, selected);
   if (flags.dryRun)
     return printPlan(context, before.name, compiled, request, hasNewImages ? null : 'compose up');
   await deployStack(context, before.name, compiled, { ...request, detach: true });
+  await startExited(context, before, selected);
   const interrupt = new AbortController();
   const onInterrupt = () => {
     printNote('The services keep running. To remove them, run: shoal compose down');

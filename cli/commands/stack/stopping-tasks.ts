@@ -4,6 +4,7 @@ import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
+import { printNote } from '../../output/output.ts';
 import type { ListedTask } from '../../output/task-table.ts';
 
 const pollMs = 200;
@@ -23,14 +24,21 @@ export async function liveTasks(context: Context, stack: string): Promise<Listed
 }
 
 export async function waitUntilStopped(context: Context, tasks: readonly ListedTask[]): Promise<void> {
-  for (const { ID } of tasks) {
-    while (await isStopping(context, ID)) await delay(context.clock, pollMs);
+  for (const task of tasks) {
+    while (await isStopping(context, task)) await delay(context.clock, pollMs);
   }
 }
 
-async function isStopping(context: Context, taskId: string): Promise<boolean> {
+async function isStopping(context: Context, { ID, NodeID }: ListedTask): Promise<boolean> {
+  const client = context.client();
   try {
-    return !isTerminal((await context.client().get<ListedTask>(`/tasks/${taskId}`)).Status.State);
+    if (isTerminal((await client.get<ListedTask>(`/tasks/${ID}`)).Status.State)) return false;
+    const { Status, Description } = await client.get<ClusterNode>(`/nodes/${NodeID}`);
+    if (Status.State !== 'down') return true;
+    printNote(
+      `Node ${Description.Hostname} is down. If task ${ID} still runs there, it stops when the node is back.`,
+    );
+    return false;
   } catch (error) {
     if (isShoalError(error, 'not-found')) return false;
     throw error;

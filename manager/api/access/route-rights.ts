@@ -86,6 +86,7 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'GET /tasks/:id/why': 'view',
   'GET /tasks/:id/trace': 'view-all',
   'GET /containers/:id/json': 'view',
+  'POST /tasks/:id/restart': 'deploy',
   'POST /tasks/:id/exec': 'deploy',
   'POST /containers/:id/exec': 'deploy',
   'POST /exec/:id/start': 'deploy',

@@ -2,7 +2,8 @@
 import { Router } from 'express';
 import type { NodeId, ServiceId } from '../../../proto/objects/ids.ts';
 import { type Service, stackLabel, type Task } from '../../../proto/objects/objects.ts';
-import { taskStates } from '../../../proto/objects/task-state.ts';
+import { isTerminal, taskStates } from '../../../proto/objects/task-state.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { splitLabel } from '../../../proto/syntax/key-value.ts';
 import { dirtyTest } from '../../model/services/dirty-task.ts';
 import type { View } from '../../model/view.ts';
@@ -19,7 +20,7 @@ import {
 } from '../http/filters.ts';
 import { lookup, lookupNode } from '../http/lookup.ts';
 import { taskResponse } from '../http/object-responses.ts';
-import { managedCluster, pathOf } from '../http/request.ts';
+import { commit, managedCluster, pathOf } from '../http/request.ts';
 import { streamList } from '../http/response-stream.ts';
 
 export function taskRoutes(host: ApiHost): Router {
@@ -35,6 +36,20 @@ export function taskRoutes(host: ApiHost): Router {
   routes.get('/tasks/:id', async (request, response) => {
     const { store } = await managedCluster(host, request);
     response.json(taskResponse(store, lookup(store, 'task', pathOf(request, 'id')), host.clock.now()));
+  });
+  // Not part of Docker's API. The orchestrator creates the new task.
+  routes.post('/tasks/:id/restart', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    const { ID, Status, Private, JobIteration } = lookup(cluster.store, 'task', pathOf(request, 'id'));
+    if (JobIteration || !isTerminal(Status.State)) {
+      throw new ShoalError(
+        'failed-precondition',
+        `task ${ID} ${JobIteration ? 'belongs to a job' : 'has not ended'}: use "docker service update --force" to replace the service's tasks`,
+      );
+    }
+    const fields = { Private: { ...Private, IsRestartRequested: true as const } };
+    await commit(cluster, [{ op: 'merge', kind: 'task', id: ID, fields }]);
+    response.json({});
   });
   return routes;
 }

@@ -79,8 +79,10 @@ export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = tru
       ? stopForServing(context, task, serving)
       : stopTask(context, task, reasons.get(task) ?? stopReason(task, kept)),
   );
-  const successor =
+  const replacement =
     source && delayedUntil === undefined ? replaceTask(context, slot, source, stopped, kept) : undefined;
+  const isEmpty = kept.length === 0 && delayedUntil === undefined;
+  const successor = replacement ?? (mayReplace && isEmpty ? requestedRestart(context, slot) : undefined);
   if (successor) changes.push(successor);
   const starts = startWaiting(context, slot, kept, stopped);
   changes.push(
@@ -233,6 +235,17 @@ function replaceTask(
     startAt,
     waits: awaitsStop(context, slot, stopped),
     reason: loss ?? `task ${task.ID} ended (${task.Status.State})`,
+  });
+}
+
+/** A dirty task is left to the rolling update. */
+function requestedRestart(context: ServiceContext, slot: Slot): Change | undefined {
+  const last = lastActiveTask(slot.tasks);
+  if (!last?.Private.IsRestartRequested || context.isDirty(last)) return undefined;
+  return createTask(context, slot.place, {
+    replaces: last.ID,
+    waits: awaitsStop(context, slot, []),
+    reason: `a user has restarted task ${last.ID}`,
   });
 }
 

@@ -10,12 +10,14 @@ import {
   deployedMounts,
   deployedMountsOf,
   deployedNode,
+  deployedSpec,
   type Host,
   hasData,
   hostsWithVolume,
   isDeployedAsFiles,
   isEngineBefore,
   isSameFile,
+  isTextFile,
   mayCreate,
   problemsOf,
   quoted,
@@ -295,4 +297,21 @@ function requireNoHiddenData(survey: Survey, source: Source, places: readonly Pl
       slotPinsOf(survey, key).some(({ State }) => State === 'node-removed'),
     );
   if (isLost) refuse(`may hold data on a node that has left the cluster. Let that machine join, ${ways}`);
+  if (source.uses.every(({ service }) => deployedSpec(survey, service))) return;
+  const host = survey.hosts.find((one) => ranInUnknownDirectory(survey, one));
+  if (host)
+    refuse(
+      `may hold data on node ${host.name}, where docker compose has left ${host.report.Leftovers?.[0]} but no container that names the project’s directory. Run \`docker compose create\` in that directory and try again, ${ways}`,
+    );
+}
+
+/** The directory is known from a container, or from the data of another mount. Any copy of the project has its text files. */
+function ranInUnknownDirectory(survey: Survey, host: Host): boolean {
+  const { Leftovers = [], Containers, Paths } = host.report;
+  const hasWrittenData = (source: Source) =>
+    source.form === 'relative' &&
+    source.uses.some(({ isWritable }) => isWritable) &&
+    !isTextFile(survey.local.get(source.path)) &&
+    possiblePaths(survey, source, host).some((path) => hasData(Paths[path]));
+  return Leftovers.length > 0 && Containers.length === 0 && !survey.sources.some(hasWrittenData);
 }

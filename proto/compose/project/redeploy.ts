@@ -10,7 +10,7 @@ import { optionLabel } from '../../options/service-options.ts';
 export interface DeployedService {
   /** It refers to networks by name, like the specs of the compiler. */
   readonly spec: ServiceSpec;
-  /** Whether a replica has exited, and no task replaces it. */
+  /** Whether all replicas have exited, or one of a job, and no task replaces them. */
   readonly hasExited: boolean;
 }
 

@@ -1,5 +1,14 @@
 /** Decides what `compose down` removes. In: the project, the stack's services, the cluster's volumes. Pure. */
+import { ShoalError } from '../../runtime/errors.ts';
 import { isAnonymousVolumeOf, type Project } from './project.ts';
+
+/** A service of a profile that can't be read would look like an orphan. */
+export function unknownOrphans(): ShoalError {
+  return new ShoalError(
+    'failed-precondition',
+    '--remove-orphans needs the services of all profiles: fix what `docker compose --profile "*" config` reports',
+  );
+}
 
 function servicesOf(project: Project, names: readonly string[]) {
   return Object.entries(project.services).filter(([name]) => names.length === 0 || names.includes(name));

@@ -122,6 +122,14 @@ describe('shoal compose', function () {
     assert.equal((await names('/services', 'parts')).length, 4);
     project.write('compose.yaml', { services: { ...services, web: { image: 'web:2' } } });
     assert.equal(await out('up -d --no-recreate'), 'Nothing to change.');
+    const unreadable = { ...services.debug, env_file: 'missing.env' };
+    project.write('compose.yaml', { services: { ...services, debug: unreadable } });
+    assert.match(
+      await failure('down --remove-orphans'),
+      /--remove-orphans needs the services of all profiles/,
+    );
+    assert.equal((await names('/services', 'parts')).length, 4);
+    project.write('compose.yaml', { services });
     await out('down --remove-orphans');
     assert.deepEqual(await names('/services', 'parts'), ['parts_debug']);
     assert.match(await out('-p parts down'), /Removing network parts_default/);

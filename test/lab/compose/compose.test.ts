@@ -126,6 +126,18 @@ describe('lab: shoal compose beside docker compose', () => {
     assert.match(await shoal('queue')('up', 'once'), /_once\nonce-1 {2}\| 3\n$/);
   });
 
+  it('starts only the replica that has exited', async () => {
+    const compose = shoal('queue');
+    const running = async () =>
+      (await compose('ps', '--status', 'running', '-q', 'worker')).trim().split('\n');
+    const [first, second] = await running();
+    await compose('exec', '-d', '--index', '2', 'worker', 'kill', '1');
+    await waitFor('the second worker to exit', 30_000, async () => (await running()).length === 1);
+    assert.match(await compose('up', '-d', 'worker'), /Starting queue_worker\.2 again/);
+    const after = await running();
+    assert.deepEqual([after.length, after[0], after[1] === second], [2, first, false]);
+  });
+
   it('keeps the data of an anonymous volume in a new container, and removes it with down -v', async () => {
     const compose = shoal('queue');
     await compose('up', '--wait', '--force-recreate', 'redis');

@@ -178,6 +178,12 @@ describe('lab: mounts of Compose projects', () => {
 
         ...words,
       );
+    await composeOnH2('create');
+    await composeOnH2('down');
+    assert.match(
+      await refusal(write(`${own}/left`)),
+      /\.\/data may hold data on node h2, where docker compose has left volume left_jobs.*docker compose create/,
+    );
     await composeOnH2('up', '--detach', '--scale', 'queue=1');
     await composeOnH2('exec', '-T', 'db', 'sh', '-c', 'echo rows | tee /data/rows /cache/rows > /app.db');
     await composeOnH2('exec', '-T', 'queue', 'sh', '-c', 'echo job > /jobs/1');

@@ -37,6 +37,18 @@ describe('manager/orchestrator/global', () => {
     assert.deepEqual(nodes(world.run()), ['n1', 'n2']);
   });
 
+  it('starts an ended task again when a user asks for it, once and only on its node', () => {
+    const spec = makeSpec({ TaskTemplate: { RestartPolicy: { Condition: 'none' } } });
+    const world = new World(2).createService('s', { ...spec, Mode: { Global: {} } }).run();
+    const onFirst = () => world.running('s').find(({ NodeID }) => NodeID === 'n1')!;
+    const { ID } = onFirst();
+    assert.deepEqual(nodes(world.report(ID, 'failed').run()), ['n2']);
+    const Private = { ...world.task(ID).Private, IsRestartRequested: true as const };
+    world.apply([{ op: 'merge', kind: 'task', id: ID, fields: { Private } }]);
+    assert.deepEqual([nodes(world.run()), world.tasks('s').length], [['n1', 'n2'], 3]);
+    assert.deepEqual(nodes(world.report(onFirst().ID, 'failed').run()), ['n2']);
+  });
+
   it('is removed with its tasks when these have stopped', () => {
     const world = service(2);
     world.removeService('s').settle();

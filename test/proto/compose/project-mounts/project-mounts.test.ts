@@ -14,6 +14,8 @@ interface Situation {
   /** What h1, h2 and h3 have. */
   readonly paths?: Record<string, Record<string, PathKind>>;
   readonly copies?: Record<string, string[]>;
+  /** The node on which docker compose has left a volume of the project. */
+  readonly left?: string;
   readonly down?: string;
   readonly stock?: string;
   /** The node with Engine 20.10. */
@@ -72,7 +74,9 @@ function decide(services: Parameters<typeof projectOf>[0], situation: Situation 
     );
     const Problem = name === down ? 'is down' : name === stock && 'is a stock engine';
     const Volumes = (copies[name] ?? []).map((Name) => ({ Name }));
-    const answer = Problem ? { Paths: {}, Problem } : { Paths: states };
+    const answer = Problem
+      ? { Paths: {}, Problem }
+      : { Paths: states, Leftovers: name === situation.left ? ['volume shop_db'] : [] };
     return {
       id: name,
       name,
@@ -130,6 +134,19 @@ describe('mounts of a Compose project: relative paths', () => {
       assert.match(decide({ app }, situation).refusal, /node h2 is .*assign shop_data-d888200a NODE --empty/);
       assert.equal(decide({ app }, { ...situation, records: { [volume]: 'h1' } }).refusal, '');
     }
+  });
+
+  it('refuses a new volume when docker compose has run the project in an unknown directory of a node', () => {
+    const left = 'h2';
+    assert.match(
+      decide({ app }, { left }).refusal,
+      /on node h2, where docker compose has left volume shop_db/,
+    );
+    assert.equal(decide({ app }, { left, records: { [volume]: 'h1' } }).refusal, '');
+    // The directory is known from its other data, and a service that has taken over only gets one more mount.
+    const paths = { h2: { '/app/db': 'directory' as const } };
+    assert.equal(decide({ app: `${app} ./db:/db` }, { left, paths }).refusal, '');
+    assert.equal(decide({ app }, { left, deployed: [{ Target: '/other' }] }).refusal, '');
   });
 
   it('refuses a new volume when the service had its data on a node that was removed', () => {

@@ -1,0 +1,68 @@
+/** Starts the replicas that have exited while others of their service run. A forced update would replace all of them. */
+import { isShoalError } from '../../../proto/runtime/errors.ts';
+import { delay } from '../../../proto/runtime/runtime.ts';
+import type { Context } from '../../client/command-context.ts';
+import { print, printNote } from '../../output/output.ts';
+import type { ListedTask } from '../../output/task-table.ts';
+import { fetchStack, hasExited, needsNewRun, type StackState } from './stack-state.ts';
+
+const pollMs = 100;
+const patienceMs = 10_000;
+
+interface ExitedReplica {
+  readonly service: string;
+  readonly name: string;
+  readonly task: ListedTask;
+}
+
+function exitedReplicas({ services }: StackState, selected: readonly string[]): ExitedReplica[] {
+  return services
+    .filter((state) => selected.includes(state.name) && !needsNewRun(state))
+    .flatMap(({ name, service, progress }) =>
+      progress.slots.flatMap(({ task }) =>
+        task && hasExited(task)
+          ? [{ service: name, name: `${service.Spec.Name}.${task.Slot ?? task.NodeID}`, task }]
+          : [],
+      ),
+    );
+}
+
+export function printExited(before: StackState, selected: readonly string[]): void {
+  for (const { name } of exitedReplicas(before, selected))
+    printNote(`${name} has exited, and will be started again`);
+}
+
+/** To be called after the deploy, which may have replaced or removed them. Returns when they have new tasks. */
+export async function startExited(
+  context: Context,
+  before: StackState,
+  selected: readonly string[],
+): Promise<void> {
+  const { clock } = context;
+  const stillExited = async (replicas: readonly ExitedReplica[]) => {
+    if (replicas.length === 0) return [];
+    const { services } = await fetchStack(context, before.name);
+    const ids = new Set(services.flatMap(({ progress }) => progress.slots.map(({ task }) => task?.ID)));
+    return replicas.filter(({ task }) => ids.has(task.ID));
+  };
+  let replicas = await stillExited(exitedReplicas(before, selected));
+  for (const { name, task } of replicas) {
+    print(`Starting ${name} again`);
+    await context
+      .client()
+      .post(`/tasks/${task.ID}/restart`)
+      .catch((error: unknown) => {
+        // The task was removed meanwhile, or the manager is older than 0.3.0.
+        if (!isShoalError(error, 'not-found')) throw error;
+      });
+  }
+  const endMs = clock.monotonicMs() + patienceMs;
+  while (replicas.length > 0 && clock.monotonicMs() < endMs) {
+    await delay(clock, pollMs);
+    replicas = await stillExited(replicas);
+  }
+  for (const { name, service } of replicas)
+    printNote(
+      `${name} was not started again. To replace all replicas, run: shoal compose up --force-recreate ${service}`,
+    );
+}

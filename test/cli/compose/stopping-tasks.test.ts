@@ -1,0 +1,21 @@
+import assert from 'node:assert/strict';
+import type { ApiClient } from '../../../cli/client/api-client.ts';
+import { waitUntilStopped } from '../../../cli/commands/stack/stopping-tasks.ts';
+import type { ListedTask } from '../../../cli/output/task-table.ts';
+import { realClock } from '../../../cli/runtime.ts';
+
+describe('waiting for the containers of removed services', () => {
+  it('ends when the node of a stopping task goes down', async () => {
+    const task = { ID: 'task', NodeID: 'node', Status: { State: 'running' } } as ListedTask;
+    const states = ['ready', 'down'];
+    let polls = 0;
+    const get = async (path: string) => {
+      if (path === '/nodes/node')
+        return { Description: { Hostname: 'h2' }, Status: { State: states.shift() } };
+      assert.ok(++polls <= 2, 'it keeps waiting');
+      return task;
+    };
+    await waitUntilStopped({ client: () => ({ get }) as unknown as ApiClient, clock: realClock }, [task]);
+    assert.deepEqual(states, []);
+  });
+});
