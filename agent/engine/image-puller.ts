@@ -9,7 +9,7 @@
  * - a registry that has responded with HTTP 429 gets no requests with these credentials for a while.
  */
 
-import { registryOf } from '../../proto/images/references.ts';
+import { isImageId, registryOf } from '../../proto/images/references.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { type Clock, type Log, untilAborted } from '../../proto/runtime/runtime.ts';
 import type { PullOccasion, PullResult } from './engine.ts';
@@ -47,10 +47,6 @@ export function withTag(image: string): string {
   if (isImageId(image) || image.includes('@')) return image;
   const lastPart = image.slice(image.lastIndexOf('/') + 1);
   return lastPart.includes(':') ? image : `${image}:latest`;
-}
-
-function isImageId(image: string): boolean {
-  return /^(sha256:)?[0-9a-f]{64}$/.test(image);
 }
 
 interface Pull {

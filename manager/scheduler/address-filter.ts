@@ -17,14 +17,11 @@ export function portAddresses({ spec, table }: PlacementRequest): NodeFilter | u
   const all = addressesOf(ports);
   const onHost = addressesOf(ports.filter((port) => !isIngressPort(port)));
   const onMesh = addressesOf(ports.filter(isIngressPort));
-  const known = all.filter((address) =>
-    [...table.nodes.values()].some(({ node }) => hasAddress(node, address)),
-  );
   const obstacleOf = ({ node, plane }: NodeEntry): string | undefined => {
     if (!obeysAddresses(node)) return whyUnable(node);
     // A node that does not report its addresses may have one that no other node has.
     const lacks = (address: string) =>
-      !hasAddress(node, address) && (node.HostNetworks !== undefined || known.includes(address));
+      !hasAddress(node, address) && (node.HostNetworks !== undefined || table.hasNodeWith(address));
     // A proxy reaches only the tasks of its own node, through a port of the engine on 127.0.0.1.
     const isProxied = plane.kind === 'proxy' && onMesh.length > 0;
     const missing = onHost.find(lacks) ?? (isProxied && onMesh.every(lacks) ? onMesh[0] : undefined);

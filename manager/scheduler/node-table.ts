@@ -4,6 +4,7 @@
  */
 
 import { type DataPlane, dataPlaneOf, engineOf } from '../../proto/networks/data-plane.ts';
+import { hasAddress } from '../../proto/networks/node-addresses.ts';
 import type { NetworkId, NodeId, RevisionId, ServiceId, TaskId } from '../../proto/objects/ids.ts';
 import type { ClusterNode, GenericResource, ServiceSpec, Task } from '../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal } from '../../proto/objects/task-state.ts';
@@ -71,6 +72,8 @@ export class NodeTable {
   readonly #successors = new Map<TaskId, TaskId>();
   /** Needs by revision, for stored revisions. */
   readonly #demands = new Map<RevisionId, Demand>();
+  /** The results of hasNodeWith since the last change of a node. */
+  readonly #addresses = new Map<string, boolean>();
 
   /** Builds the table from `view`. */
   static build(view: View): NodeTable {
@@ -93,6 +96,7 @@ export class NodeTable {
       this.#updateSuccessor(event.object, view);
       if (event.object.Status.State !== event.previous?.Status.State) this.#recordFailure(event.object);
     } else if (event.kind === 'node') {
+      this.#addresses.clear();
       const node = view.get('node', event.object.ID);
       if (!node) this.#dropNode(event.object.ID);
       else if (this.nodes.has(node.ID)) this.#putNode(node);
@@ -139,6 +143,14 @@ export class NodeTable {
     const demand = demandOfSpec(spec);
     if (spec) this.#demands.set(id, demand);
     return demand;
+  }
+
+  /** Whether any node is known to have the host address. */
+  hasNodeWith(address: string): boolean {
+    const isKnown =
+      this.#addresses.get(address) ?? [...this.nodes.values()].some(({ node }) => hasAddress(node, address));
+    this.#addresses.set(address, isKnown);
+    return isKnown;
   }
 
   /** Whether a task uses the host port (`protocol/port`) on the node's engine. */

@@ -4,6 +4,10 @@
 export const dockerHub = 'https://index.docker.io/v1/';
 const hostsOfDockerHub = ['docker.io', 'index.docker.io'];
 
+export function isImageId(image: string): boolean {
+  return /^(sha256:)?[0-9a-f]{64}$/.test(image);
+}
+
 /** The first part of an image's name if that looks like a host. */
 function hostOf(image: string): string | undefined {
   const [first = '', ...rest] = image.split('/');

@@ -7,7 +7,7 @@ import type { ListedImage } from '../api/images.ts';
 import { type Platform, type ServiceSpec, stackLabel } from '../objects/objects.ts';
 import { isShoalError, messageOf } from '../runtime/errors.ts';
 import { clusterNameOf, isClusterImage } from './cluster-images.ts';
-import { familiarName, fullImageName } from './references.ts';
+import { familiarName, fullImageName, isImageId } from './references.ts';
 
 /** Docker's label with the image as the stack's file names it. */
 export const stackImageLabel = 'com.docker.stack.image';
@@ -109,10 +109,7 @@ export function isPinnedFrom(stored: string, requested: string): boolean {
 /** Whether an image of the cluster could stand for `image`. */
 function isPlainName(image: string): boolean {
   return (
-    !image.includes('@') &&
-    !isClusterImage(image) &&
-    !imageId.test(image) &&
-    clusterNameOf(image) !== undefined
+    !image.includes('@') && !isClusterImage(image) && !isImageId(image) && clusterNameOf(image) !== undefined
   );
 }
 
@@ -167,10 +164,9 @@ async function lookUpAll(images: readonly string[], lookUp: LookUp): Promise<Map
 
 /** Other text is refused by the manager, and must not become part of a path. */
 const reference = /^\w[\w.:@-]*(\/\w[\w.:@-]*)*$/;
-const imageId = /^(sha256:)?[0-9a-f]{64}$/;
 
 async function answerOf(image: string, lookUp: LookUp): Promise<Answer> {
-  if (!reference.test(image) || imageId.test(image)) return {};
+  if (!reference.test(image) || isImageId(image)) return {};
   try {
     return { found: await lookUp(`/distribution/${image}/json`, image) };
   } catch (error) {

@@ -4,9 +4,9 @@
  * choice, and refusals. No service starts empty beside data that exists or may exist. Pure.
  */
 import { isShoalError } from '../../runtime/errors.ts';
+import type { Project } from '../project/project.ts';
 import { decideAbsolute, pathOnNodes } from './absolute-paths.ts';
 import { groupsOf, pinOf, requireKnownVolume, requireNoAnonymousData, volumeTie } from './placement.ts';
-import type { MountedProject } from './project.ts';
 import { decideRelative, type Parent, possiblePaths } from './relative-paths.ts';
 import { withMounts, withPins } from './rewrite.ts';
 import { below, localVolumesOf, nameFor, type Source } from './sources.ts';
@@ -22,7 +22,7 @@ import {
   type Tie,
 } from './survey.ts';
 
-export interface ResolvedMounts<Project> {
+export interface ResolvedMounts {
   readonly project: Project;
   readonly notes: readonly string[];
   readonly refusals: readonly string[];
@@ -51,9 +51,7 @@ const maxSentBytes = 2_560 * 1024;
 
 type Attempt = <T>(subject: string, decide: () => T) => T | undefined;
 
-export function decideMounts<Project extends MountedProject>(
-  survey: Survey & { readonly project: Project },
-): ResolvedMounts<Project> {
+export function decideMounts(survey: Survey): ResolvedMounts {
   const refusals: string[] = [];
   const attempt: Attempt = (subject, decide) => {
     try {
@@ -73,11 +71,11 @@ export function decideMounts<Project extends MountedProject>(
     if (found.length === 1)
       notes.push(`volume ${name} exists on ${hostNames(found)}, and is used with its data`);
   }
-  for (const key of Object.keys(survey.project.services ?? {}))
+  for (const key of Object.keys(survey.project.services))
     attempt(`${key}:`, () => requireNoAnonymousData(survey, key));
   attempt('the mounted files', () => requireFewFiles(decided));
   const chosen = decided.map(({ source, decision }) => ({ source, choice: decision.choice }));
-  const project = withMounts<Project>(survey.project, stackName, chosen);
+  const project = withMounts(survey.project, stackName, chosen);
   const ties: Tie[] = [
     ...decided.flatMap(({ decision }) => decision.tie ?? []),
     ...[...localVolumesOf(project, stackName)].flatMap(

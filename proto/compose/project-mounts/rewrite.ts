@@ -1,15 +1,14 @@
 /** Writes the decisions about mounts and nodes into the project, in the form that Compose prints. */
 import { hostPathLabel } from '../../volumes/host-paths.ts';
+import type {
+  FileReference,
+  Project,
+  ProjectMount,
+  ProjectService,
+  ProjectVolume,
+} from '../project/project.ts';
 import type { Pin } from './placement.ts';
-import {
-  escaped,
-  type FileReference,
-  type MountedProject,
-  type MountedService,
-  type ProjectMount,
-  type ProjectVolume,
-  stickyLabel,
-} from './project.ts';
+import { escaped, stickyLabel } from './project.ts';
 import { below, nameFor, normalized, type Source, splitPath, type Use, usesOf } from './sources.ts';
 import { type Choice, isPrivate, type LocalFile, pinConstraint } from './survey.ts';
 
@@ -21,24 +20,17 @@ export interface Chosen {
 /** Configs can't be empty, but a template can yield nothing. */
 const emptyFile = { content: '{{/* an empty file */}}', template_driver: 'golang' };
 
-export function withMounts<Project extends MountedProject>(
-  project: Project,
-  stackName: string,
-  chosen: readonly Chosen[],
-): Project {
+export function withMounts(project: Project, stackName: string, chosen: readonly Chosen[]): Project {
   const rewrite = new Rewrite(project, stackName, chosen);
-  const services = Object.entries(project.services ?? {}).map(([key, one]) => [
-    key,
-    rewrite.service(key, one),
-  ]);
+  const services = Object.entries(project.services).map(([key, one]) => [key, rewrite.service(key, one)]);
   const added = (['volumes', 'configs', 'secrets'] as const)
     .filter((kind) => Object.keys(rewrite.objects[kind]).length > 0)
     .map((kind) => [kind, { ...project[kind], ...rewrite.objects[kind] }]);
   return { ...project, services: Object.fromEntries(services), ...Object.fromEntries(added) };
 }
 
-export function withPins<Project extends MountedProject>(project: Project, pins: readonly Pin[]): Project {
-  const services = Object.entries(project.services ?? {}).map(([key, service]) => {
+export function withPins(project: Project, pins: readonly Pin[]): Project {
+  const services = Object.entries(project.services).map(([key, service]) => {
     const pin = pins.find((one) => one.services.includes(key));
     if (!pin) return [key, service];
     const { deploy } = service;
@@ -72,13 +64,13 @@ class Rewrite {
   readonly #chosen: readonly Chosen[];
   readonly #uses: readonly Use[];
 
-  constructor(project: MountedProject, stackName: string, chosen: readonly Chosen[]) {
+  constructor(project: Project, stackName: string, chosen: readonly Chosen[]) {
     this.#stackName = stackName;
     this.#chosen = chosen;
     this.#uses = usesOf(project);
   }
 
-  service(key: string, service: MountedService): MountedService {
+  service(key: string, service: ProjectService): ProjectService {
     const parts: Parts = {
       volumes: [],
       configs: [...(service.configs ?? [])],

@@ -2,8 +2,9 @@
 
 import { isLocalVolume } from '../../options/volume-mounts.ts';
 import { groupBy } from '../../runtime/grouping.ts';
+import type { Project, ProjectMount } from '../project/project.ts';
 import { hashOf } from '../project/project.ts';
-import { type MountedProject, type ProjectMount, unescaped } from './project.ts';
+import { unescaped } from './project.ts';
 
 export interface Use {
   readonly service: string;
@@ -28,7 +29,7 @@ export interface Source {
 export interface SourceOptions {
   readonly directory: string;
   /** The project with the paths as they are in the files. Without it, paths inside `directory` count as relative. */
-  readonly unresolved?: MountedProject | undefined;
+  readonly unresolved?: Project | undefined;
 }
 
 /** Each host has its own, and a task means that of its node. */
@@ -80,7 +81,7 @@ export function isOutside({ relative }: Pick<Source, 'relative'>): boolean {
   return /^\.\.(\/|$)/.test(relative);
 }
 
-export function usesOf({ services = {} }: MountedProject): Use[] {
+export function usesOf({ services }: Project): Use[] {
   return Object.entries(services).flatMap(([service, { volumes = [] }]) =>
     volumes.map((mount) => {
       return { service, mount, target: normalized(unescaped(mount.target)), isWritable: !mount.read_only };
@@ -89,8 +90,8 @@ export function usesOf({ services = {} }: MountedProject): Use[] {
 }
 
 /** A directory comes before the paths in it. */
-export function sourcesOf(project: MountedProject, { directory, unresolved }: SourceOptions): Source[] {
-  const written = usesOf(unresolved ?? {});
+export function sourcesOf(project: Project, { directory, unresolved }: SourceOptions): Source[] {
+  const written = unresolved ? usesOf(unresolved) : [];
   const formOf = ({ service, target, mount }: Use, relative: string): Pick<Source, 'form' | 'inHome'> => {
     if (mount.type === 'volume') return { form: 'volume' };
     const text = written.find((one) => one.service === service && one.target === target)?.mount.source;
@@ -114,14 +115,14 @@ export function sourcesOf(project: MountedProject, { directory, unresolved }: So
     .sort((a, b) => (a.path < b.path ? -1 : 1));
 }
 
-function pathOf({ volumes }: MountedProject, { type, source = '' }: ProjectMount): string | undefined {
+function pathOf({ volumes }: Project, { type, source = '' }: ProjectMount): string | undefined {
   if (type === 'bind') return source || undefined;
   const { o = '', device } = (type === 'volume' && volumes?.[source]?.driver_opts) || {};
   return /\br?bind\b/.test(o) && device?.startsWith('/') ? device : undefined;
 }
 
 /** The volumes that keep their data on a node, by their names there. */
-export function localVolumesOf(project: MountedProject, stackName: string): Map<string, Use[]> {
+export function localVolumesOf(project: Project, stackName: string): Map<string, Use[]> {
   const nameOf = ({ mount: { type, source } }: Use): string => {
     if (type !== 'volume' || !source) return '';
     const { name = `${stackName}_${source}`, driver, driver_opts = {} } = project.volumes?.[source] ?? {};

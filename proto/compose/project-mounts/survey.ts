@@ -5,8 +5,8 @@ import { matchesConstraints, parseConstraints } from '../../options/placement-co
 import { slotPinName } from '../../options/volume-mounts.ts';
 import { ShoalError } from '../../runtime/errors.ts';
 import type { NodeReport, PathState } from '../../volumes/host-paths.ts';
+import type { Project, ProjectService } from '../project/project.ts';
 import { serviceName } from '../project/project.ts';
-import type { MountedProject, MountedService } from './project.ts';
 import { below, nameFor, normalized, type Source, type Use } from './sources.ts';
 
 export interface LocalFile {
@@ -48,7 +48,7 @@ export interface VolumeRecord {
 
 export interface Survey {
   readonly stackName: string;
-  readonly project: MountedProject;
+  readonly project: Project;
   /** Without the paths of the system. */
   readonly sources: readonly Source[];
   /** The client's files, by the path of each source. */
@@ -110,8 +110,8 @@ export function servicesOf(uses: readonly Use[]): string[] {
   return [...new Set(uses.map(({ service }) => service))];
 }
 
-export function serviceOf({ project }: Survey, key: string): MountedService {
-  return project.services?.[key] ?? {};
+export function serviceOf({ project }: Survey, key: string): ProjectService {
+  return project.services[key] ?? {};
 }
 
 export function isEngineBefore({ node }: Host, major: number): boolean {

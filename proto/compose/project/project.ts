@@ -9,7 +9,7 @@ export interface Project {
   readonly name: string;
   readonly services: Readonly<Record<string, ProjectService>>;
   readonly networks?: Readonly<Record<string, ProjectNetwork>>;
-  readonly volumes?: Readonly<Record<string, ProjectObject>>;
+  readonly volumes?: Readonly<Record<string, ProjectVolume>>;
   readonly secrets?: Readonly<Record<string, ProjectData>>;
   readonly configs?: Readonly<Record<string, ProjectData>>;
 }
@@ -17,6 +17,12 @@ export interface Project {
 export interface ProjectObject extends Section {
   readonly name?: string;
   readonly external?: boolean;
+}
+
+export interface ProjectVolume extends ProjectObject {
+  readonly driver?: string;
+  readonly driver_opts?: Readonly<Record<string, string>>;
+  readonly labels?: Readonly<Record<string, string>>;
 }
 
 export interface ProjectNetwork extends ProjectObject {
@@ -38,6 +44,7 @@ export interface ProjectService extends Section {
   readonly attach?: boolean;
   readonly build?: Section & { readonly platforms?: readonly string[] };
   readonly command?: readonly string[] | null;
+  readonly configs?: readonly FileReference[];
   readonly container_name?: string;
   readonly cpu_period?: number;
   readonly cpu_quota?: number;
@@ -66,6 +73,7 @@ export interface ProjectService extends Section {
   readonly pull_policy?: string;
   readonly restart?: string;
   readonly scale?: number;
+  readonly secrets?: readonly FileReference[];
   readonly security_opt?: readonly string[];
   readonly tmpfs?: readonly string[];
   readonly ulimits?: Readonly<Record<string, number | Section>>;
@@ -76,7 +84,16 @@ export interface ProjectMount {
   readonly type: string;
   readonly source?: string;
   readonly target: string;
+  readonly read_only?: boolean;
   readonly bind?: { readonly create_host_path?: boolean };
+  readonly volume?: { readonly nocopy?: boolean; readonly subpath?: string };
+  readonly tmpfs?: { readonly mode?: number | string };
+}
+
+/** A service's use of a config or a secret. */
+export interface FileReference {
+  readonly source: string;
+  readonly target?: string;
 }
 
 export interface ProjectAttachment extends Section {

@@ -8,6 +8,7 @@ import { ComposePlugin } from '../../../cli/commands/compose/compose-plugin.ts';
 import type { ListedTask } from '../../../cli/output/task-table.ts';
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
+import { testImage } from '../../manager/images/test-image.ts';
 import { TestDaemon } from '../clusters/daemon.ts';
 import { composeFolder, composeProgram, dockerFolder, needsCompose } from './plugin.ts';
 import { ProjectFolder, shoalCompose } from './project-folder.ts';
@@ -237,6 +238,17 @@ describe('shoal compose', function () {
     await out('down');
     await out('down -v --yes db');
     assert.deepEqual(await names('/swarm/volumes', 'declared'), volumes.slice(1));
+  });
+
+  it('takes the volumes of an image that the cluster keeps from the manager', async () => {
+    const { config, blobs } = testImage('layer');
+    for (const [digest, bytes] of blobs)
+      await client.put(`/swarm/images/blobs/${digest}`, bytes, { size: String(bytes.length) });
+    await client.post('/swarm/images', { Name: 'own-db', Config: config, IsTagged: true });
+    project = new ProjectFolder('kept', { 'compose.yaml': { services: { db: { image: 'own-db' } } } });
+    await out('up -d');
+    assert.deepEqual(await names('/swarm/volumes', 'kept'), ['kept_db.data.1']);
+    assert.equal(await out('up -d'), 'Nothing to change.');
   });
 
   it('finds Compose as a plugin of the docker CLI, or says how to install it', async () => {

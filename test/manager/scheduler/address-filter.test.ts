@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
+import { portAddresses } from '../../../manager/scheduler/address-filter.ts';
 import { NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule } from '../../../manager/scheduler/scheduler.ts';
 import { portAddressesLabel } from '../../../proto/networks/port-addresses.ts';
-import { asId, type NetworkId } from '../../../proto/objects/ids.ts';
+import { asId, type NetworkId, type NodeId } from '../../../proto/objects/ids.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { type NodeOver, newId, now, World } from './world.ts';
@@ -46,4 +47,26 @@ describe('scheduler: a port in host mode with an address', () => {
       if (obstacle) assert.match(task?.Status.Err ?? '', obstacle);
     });
   }
+
+  it('searches the nodes for an address once, and again when a node has changed', () => {
+    const world = new World().node('n1', agent('28.5.2', 'proxy')).service('db', {
+      Labels: { [portAddressesLabel]: '192.0.2.1:81:80' },
+      EndpointSpec: { Ports: [{ TargetPort: 80, PublishedPort: 81, PublishMode: 'host' }] },
+    });
+    world.waiting('db', 1);
+    const { store: view } = world;
+    const table = NodeTable.build(view);
+    const request = { view, table, task: view.list('task')[0]!, spec: view.list('service')[0]!.Spec };
+    const passes = () => portAddresses(request)!.passes(table.nodes.get(asId<NodeId>('n1'))!);
+    let searches = 0;
+    const values = table.nodes.values.bind(table.nodes);
+    table.nodes.values = () => {
+      searches += 1;
+      return values();
+    };
+    assert.deepEqual([passes(), passes(), searches], [true, true, 1]);
+    world.node('n2', withRules);
+    table.apply({ kind: 'node', op: 'create', object: view.get('node', asId<NodeId>('n2'))! }, view);
+    assert.equal(passes(), false);
+  });
 });

@@ -52,7 +52,7 @@ async function answersOf(
   credentials: Readonly<Record<string, string>>,
   mayPull: boolean,
 ): Promise<Map<string, ImageAnswer>> {
-  const answers = await answersOfManager(client, changes.map(imageToRun).filter(isClusterImage));
+  const answers = await answersOfManager(client, changes.map(imageToRun).filter(isClusterImage), !mayPull);
   const questionsOf = (some: readonly ServiceChange[]) => {
     const questions = some.map((change): ImageQuestion => {
       const { Name: Service, TaskTemplate } = change.spec;
@@ -90,12 +90,15 @@ async function answersOf(
 async function answersOfManager(
   client: ApiClient,
   images: readonly string[],
+  isPlan: boolean,
 ): Promise<Map<string, ImageAnswer>> {
   if (images.length === 0) return new Map();
-  const listed = await unlessOlder(client.get<(ListedImage & ImageAnswer)[]>('/swarm/images'));
+  const listed = await unlessOlder(client.get<ListedImage[]>('/swarm/images'));
   const answerOf = (image: string): ImageAnswer => {
     const { Volumes } = listed?.find(({ Digest }) => Digest === clusterDigestOf(image)) ?? {};
-    return Volumes ? { Volumes } : listed ? {} : olderManager;
+    if (Volumes) return { Volumes };
+    if (!listed) return olderManager;
+    return isPlan ? {} : { Problem: '`shoal image ls` does not list it' };
   };
   return new Map(images.map((image) => [image, answerOf(image)]));
 }

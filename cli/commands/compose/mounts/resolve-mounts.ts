@@ -4,7 +4,7 @@
  * changes nothing. proto/compose/project-mounts/ decides.
  */
 import type { ListedNode } from '../../../../proto/api/docker.ts';
-import type { MountedProject } from '../../../../proto/compose/project-mounts/project.ts';
+import type { Project } from '../../../../proto/compose/project/project.ts';
 import {
   decideMounts,
   wantedPaths,
@@ -26,7 +26,7 @@ import { explainOlderDaemon, getVolumes } from '../../volume/volume-requests.ts'
 import { localPath } from './local-paths.ts';
 
 /** Throws a ShoalError with one line for each mount that can't be used. */
-export async function resolveMounts<Project extends MountedProject>(
+export async function resolveMounts(
   context: Context,
   project: Project,
   options: SourceOptions & { readonly stackName: string },
@@ -42,7 +42,7 @@ export async function resolveMounts<Project extends MountedProject>(
     if (isShoalError(error, 'not-supported') && wantedVolumes(own).length === 0) return own;
     throw error;
   });
-  const { refusals, ...resolved } = decideMounts<Project>({ ...survey, project });
+  const { refusals, ...resolved } = decideMounts(survey);
   if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));
   return resolved;
 }
@@ -54,7 +54,7 @@ async function withCluster(context: Context, own: Survey): Promise<Survey> {
   const nodes = await client.get<ListedNode[]>('/nodes');
   const known = { ...own, records, deployed: services.map(({ Spec }) => Spec) };
   const ask = async (Paths: readonly string[]): Promise<Survey> => {
-    const Project = own.project.name ?? own.stackName;
+    const Project = own.project.name;
     const request: HostPathsRequest = { Project, Paths, Volumes: wantedVolumes(own) };
     const reports = await client
       .post<NodeReport[]>('/swarm/volumes/host-paths', request)

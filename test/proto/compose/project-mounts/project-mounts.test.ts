@@ -1,6 +1,6 @@
 /** The decisions about mounts in situations that are slow to bring about. lab/volumes/compose-mounts has real engines. */
 import assert from 'node:assert/strict';
-import type { MountedProject, MountedService } from '../../../../proto/compose/project-mounts/project.ts';
+import type { Project, ProjectService } from '../../../../proto/compose/project/project.ts';
 import { decideMounts } from '../../../../proto/compose/project-mounts/project-mounts.ts';
 import { isSystemPath, nameFor, sourcesOf } from '../../../../proto/compose/project-mounts/sources.ts';
 import type { Host, LocalPath, VolumeRecord } from '../../../../proto/compose/project-mounts/survey.ts';
@@ -27,7 +27,7 @@ interface Situation {
 
 /** `SOURCE:TARGET[:ro]` as Compose prints it, for a project in /app. */
 function projectOf(
-  services: Record<string, string | [string, MountedService['deploy']]>,
+  services: Record<string, string | [string, ProjectService['deploy']]>,
   isResolved: boolean,
 ) {
   const mountOf = (text: string) => {
@@ -49,7 +49,7 @@ function projectOf(
     const [mounts, deploy] = typeof given === 'string' ? [given] : given;
     return [key, { volumes: mounts.split(' ').map(mountOf), deploy }];
   });
-  return { services: Object.fromEntries(entries) } as MountedProject;
+  return { services: Object.fromEntries(entries) } as Project;
 }
 
 function decide(services: Parameters<typeof projectOf>[0], situation: Situation = {}) {
@@ -103,7 +103,7 @@ function decide(services: Parameters<typeof projectOf>[0], situation: Situation 
     records: Object.entries(records).map(recordOf),
     deployed: deployed ? [specOf(deployed) as ServiceSpec] : [],
   });
-  const { app = {} } = resolved.project.services ?? {};
+  const { app = {} } = resolved.project.services;
   const node = /^node\.id==(.*)/.exec(app.deploy?.placement?.constraints?.at(-1) ?? '')?.[1];
   return { ...resolved, app, node, mount: app.volumes?.[0], refusal: resolved.refusals.join('\n') };
 }
