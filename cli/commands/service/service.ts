@@ -2,6 +2,7 @@
 
 import type { Command } from 'commander';
 import type { ServiceStatus } from '../../../proto/api/docker.ts';
+import { withoutDigest } from '../../../proto/images/resolution.ts';
 import { addressedPorts } from '../../../proto/networks/port-addresses.ts';
 import type { Service, ServiceMode, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -73,7 +74,7 @@ export const serviceColumns: readonly Column<ListedService>[] = [
   {
     heading: 'IMAGE',
     field: 'Image',
-    value: (row) => row.Spec.TaskTemplate.ContainerSpec.Image,
+    value: (row) => withoutDigest(row.Spec.TaskTemplate.ContainerSpec.Image),
     raw: (row) => shortImageName(row.Spec.TaskTemplate.ContainerSpec.Image),
   },
   {

@@ -39,6 +39,8 @@ describe('maintenance on the leader', () => {
       [digest, digest, true],
       ['abababababab', digest, true],
       [`host:5000/app@${digest}`, 'host:5000/app:latest', false],
+      [`shoal.internal/app:1@${digest}`, `shoal.internal/app:${'ab'.repeat(16)}`, true],
+      [`shoal.internal/app:1@${digest}`, `shoal.internal/app:${'cd'.repeat(16)}`, false],
       ['nginx', 'nginx:1', false],
       ['nginx', 'other/nginx:latest', false],
     ];

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule } from '../../../manager/scheduler/scheduler.ts';
+import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { newId, now, type SpecOver, World } from './world.ts';
 
 function run(world: World): void {
@@ -37,6 +38,18 @@ describe('scheduler: requirements for engines', () => {
     run(world);
     assert.equal(world.task('files.1').NodeID, 'b');
     assert.equal(reason(world, over('ceph')), 'no suitable node (missing volume driver "ceph" on 2 nodes)');
+  });
+
+  it('an image that the cluster keeps, which only agents with that capability can pull', () => {
+    const world = new World().node('a');
+    const Image = `shoal.internal/app:1@sha256:${'ab'.repeat(32)}`;
+    assert.match(
+      reason(world, { TaskTemplate: { ContainerSpec: { Image } } }) ?? '',
+      /an image that the cluster keeps requires a node that runs shoald/,
+    );
+    world.node('b', { Description: { Engine: { Labels: { [capabilitiesLabel]: 'images' } } } });
+    run(world);
+    assert.equal(world.task('web.1').NodeID, 'b');
   });
 
   it('log drivers, which nodes that list none are assumed to have', () => {

@@ -41,7 +41,8 @@ const unpackedPieceBytes = 256 * 1024;
 
 /** Must come before the middleware that limits and reads other requests' bodies. */
 export function blobUploadRoutes(host: ApiHost): Router {
-  return Router().put('/swarm/images/blobs/:digest', async (request, response) => {
+  const routes = Router();
+  return routes.put('/swarm/images/blobs/:digest', async (request, response) => {
     try {
       const { images } = await clusterForPush(host, request);
       const size = query(request, 'size');

@@ -1,4 +1,5 @@
 /** The cluster's own endpoints, and which nodes handle requests at all. */
+
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -7,6 +8,7 @@ import type { Membership } from '../../../../manager/api/api-host.ts';
 import { isEngineRequest } from '../../../../manager/api/request-routing.ts';
 import { createRoot } from '../../../../manager/ca/root.ts';
 import type { Change } from '../../../../manager/model/change.ts';
+import { clusterHost } from '../../../../proto/images/cluster-images.ts';
 import { asId, type NodeId } from '../../../../proto/objects/ids.ts';
 import { lockedMessage } from '../../../../proto/pki/credentials.ts';
 import { tlsInfoOfIssuer } from '../../../../proto/pki/x509.ts';
@@ -27,7 +29,7 @@ function clusterRoutes(): { method: string; path: string }[] {
         // Some routes are defined once for two kinds of objects.
         (path!.includes('{kind}') ? ['secret', 'config'] : ['']).map((kind) => ({
           method: method!.toUpperCase(),
-          path: path!.replace(/\$\{kind\}/, kind),
+          path: path!.replace(/\$\{kind\}/, kind).replace(/\$\{clusterHost\}/, clusterHost),
         })),
     ),
   );
