@@ -1,5 +1,5 @@
 /** POST /swarm/volumes/of-images: asks nodes which volumes images declare. It changes nothing in the store. */
-import { Router } from 'express';
+import { type Request, Router } from 'express';
 import { z } from 'zod';
 import { isClusterImage } from '../../../../proto/images/cluster-images.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
@@ -22,14 +22,18 @@ const maxPulls = 2;
 
 export function imageVolumeRoutes(host: ApiHost): Router {
   const routes = Router();
-  for (const mayPull of [false, true]) {
-    routes.post(`/swarm/volumes/of-images${mayPull ? '/pull' : ''}`, async (request, response) => {
-      const questions = readQuestions(jsonBody(request));
-      const cluster = await managedCluster(host, request);
-      const view = visibleStore(cluster, request);
-      response.json(await Promise.all(questions.map((one) => answerOf(cluster, view, one, mayPull))));
-    });
-  }
+  const answer = async (request: Request, mayPull: boolean): Promise<ImageAnswer[]> => {
+    const questions = readQuestions(jsonBody(request));
+    const cluster = await managedCluster(host, request);
+    const view = visibleStore(cluster, request);
+    return Promise.all(questions.map((one) => answerOf(cluster, view, one, mayPull)));
+  };
+  routes.post('/swarm/volumes/of-images', async (request, response) => {
+    response.json(await answer(request, false));
+  });
+  routes.post('/swarm/volumes/of-images/pull', async (request, response) => {
+    response.json(await answer(request, true));
+  });
   return routes;
 }
 
