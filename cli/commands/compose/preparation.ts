@@ -15,7 +15,7 @@ import { findVolume } from '../volume/volume-requests.ts';
 import { type BuildFlags, withBuiltImages } from './builds.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { resolveMounts } from './mounts/resolve-mounts.ts';
-import { fetchStack, needsNewRun, type StackState } from './stack-state.ts';
+import { fetchStack, lacksImage, needsNewRun, type StackState } from './stack-state.ts';
 
 export interface PreparationFlags extends BuildFlags {
   readonly removeOrphans?: boolean;
@@ -74,7 +74,9 @@ export async function prepareStack(
   const inCluster = (names: readonly string[]) => new Set(names.map((name) => serviceName(stackName, name)));
   const forced = inCluster(flags.forceRecreate ? selected.filter(isNamed) : []);
   const pulled = inCluster(
-    selected.filter((name) => isPulled(flags.pull, project.services[name]?.pull_policy)),
+    selected.filter(
+      (name) => isPulled(flags.pull, project.services[name]?.pull_policy) || lacksImage(before, name),
+    ),
   );
   const orphans = orphansOf(before, whole, flags);
   const deployedSpecs = [...deployed.values()].map(({ spec }) => spec);

@@ -80,6 +80,16 @@ export function needsNewRun({ progress: { slots, isJob } }: Pick<ServiceState, '
   return exited.length > 0 && (isJob || exited.length === slots.length);
 }
 
+/** Whether a service has no digest and all its tasks were rejected or still wait, as after a deploy without a login. */
+export function lacksImage({ services }: StackState, name: string): boolean {
+  const { service, tasks = [] } = services.find((one) => one.name === name) ?? {};
+  if (!service || service.Spec.TaskTemplate.ContainerSpec.Image.includes('@')) return false;
+  return (
+    tasks.some(({ Status }) => Status.State === 'rejected') &&
+    tasks.every(({ Status }) => !Status.ContainerStatus?.ContainerID)
+  );
+}
+
 export interface Replica {
   /** Starting with 1; of a global service, in the order of its nodes' ids. */
   readonly index: number;

@@ -19,19 +19,23 @@ export function imageToRun({ spec, deployed }: ServiceChange): string {
   return stored && isPinnedFrom(stored, imageOf(spec)) ? stored : imageOf(spec);
 }
 
+function runsUnforced({ spec, deployed }: ServiceChange): boolean {
+  const countOf = (one: ServiceSpec) => one.TaskTemplate.ForceUpdate ?? 0;
+  return deployed?.isRunning === true && countOf(spec) <= countOf(deployed.spec);
+}
+
 /** Whether containers run that the deploy replaces neither for their image nor by force. */
 export function keepsContainers(change: ServiceChange): boolean {
-  const { spec, deployed } = change;
-  if (!deployed?.isRunning) return false;
+  const { deployed } = change;
+  if (!deployed || !runsUnforced(change)) return false;
   const [next, stored] = [imageToRun(change), imageOf(deployed.spec)];
-  const isForced = (spec.TaskTemplate.ForceUpdate ?? 0) > (deployed.spec.TaskTemplate.ForceUpdate ?? 0);
-  return !isForced && (fullImageName(next) === fullImageName(stored) || isPinnedFrom(next, stored));
+  return fullImageName(next) === fullImageName(stored) || isPinnedFrom(next, stored);
 }
 
 export function withImageVolumes(
   change: ServiceChange,
   answer: ImageAnswer,
-): { spec: ServiceSpec; notes: string[] } {
+): { spec: ServiceSpec; notes: string[]; refusals: string[] } {
   const { spec, deployed } = change;
   const name = spec.Labels[projectServiceLabel] ?? spec.Name;
   const prefixOf = (target: string) =>
@@ -42,6 +46,7 @@ export function withImageVolumes(
   );
   const mounts = [...mountsOf(spec)];
   const notes = answer.Volumes || keepsContainers(change) ? [] : [unknownNote(name, change, answer)];
+  const refusals: string[] = [];
   for (const path of (answer.Volumes ?? earlier.map(({ Target }) => Target)).map(cleanPath).sort()) {
     const isThere = ({ Target }: Mount) => cleanPath(Target) === path;
     if (mounts.some(isThere) || fileTargetsOf(spec).includes(path)) continue;
@@ -50,7 +55,7 @@ export function withImageVolumes(
     const isTaken = [...mounts, ...earlier].some(({ Source }) => Source === prefixOf(path) + slot);
     const prefix = prefixOf(isTaken ? withHash(path) : path);
     if (kept) mounts.push(kept);
-    else if (keepsContainers(change) && !before.some(isThere)) notes.push(unnamedNote(name, path, prefix));
+    else if (runsUnforced(change) && !before.some(isThere)) refusals.push(unnamedData(name, path, prefix));
     else {
       const VolumeOptions = { Labels: { [stackLabel]: spec.Labels[stackLabel] ?? '' } };
       mounts.push({ Type: 'volume', Source: prefix + slot, Target: path, VolumeOptions });
@@ -59,9 +64,9 @@ export function withImageVolumes(
       );
     }
   }
-  if (mounts.length === mountsOf(spec).length) return { spec, notes };
+  if (mounts.length === mountsOf(spec).length) return { spec, notes, refusals };
   const ContainerSpec = { ...spec.TaskTemplate.ContainerSpec, Mounts: mounts };
-  return { spec: { ...spec, TaskTemplate: { ...spec.TaskTemplate, ContainerSpec } }, notes };
+  return { spec: { ...spec, TaskTemplate: { ...spec.TaskTemplate, ContainerSpec } }, notes, refusals };
 }
 
 const slot = '{{.Task.Slot}}';
@@ -93,6 +98,6 @@ function unknownNote(name: string, change: ServiceChange, { Problem }: ImageAnsw
 }
 
 /** A new mount would replace the running container, and the data in its unnamed volume would be lost at once. */
-function unnamedNote(name: string, path: string, prefix: string): string {
-  return `${name}: ${path} is a volume of its image that was deployed without a name, so a new container starts without its data. To keep the data, stop writing to it, and run \`shoal compose exec -T ${name} tar -C ${path} -cf - . | shoal volume import ${prefix}1 -\`. Then run \`shoal compose up -d --force-recreate ${name}\``;
+function unnamedData(name: string, path: string, prefix: string): string {
+  return `${name}: ${path} is a volume of its image, but the running containers have no named volume there, so their successors would start without that data. To keep it, stop writing to it, and run \`shoal compose exec -T ${name} tar -C ${path} -cf - . | shoal volume import ${prefix}1 -\`. Then, or to start without the data, run \`shoal compose up -d --force-recreate ${name}\``;
 }

@@ -210,7 +210,10 @@ describe('lab: a tag that is pushed again', () => {
     const versions = () =>
       compose('exec', '-T', 'db', 'sh', '-c', 'echo $VERSION >>/data/seen; cat /data/seen');
     await publish(1);
+    // The second attempt has to record the digest, although the project has not changed.
+    await assert.rejects(compose('up', '-d'), /--with-registry-auth.*declares are not known/s);
     assert.match(await compose('up', '-d', auth), /becomes volume notes_db\.data\.N/);
+    assert.match((await serviceOf(host, 'notes_db')).Spec.TaskTemplate.ContainerSpec.Image, /@sha256:/);
     assert.equal(await versions(), '1\n');
     await publish(2);
     assert.match(await compose('up', '-d'), /^db: started\nNothing to change.\n$/);

@@ -37,17 +37,18 @@ describe('compose: volumes that an image declares', () => {
     assert.deepEqual(withImageVolumes({ spec: specOf('db:1'), deployed }, unknown), {
       spec: deployed.spec,
       notes: [],
+      refusals: [],
     });
   });
 
-  it('does not replace a running container that has data in a volume without a name', () => {
+  it('refuses to replace a running container that has data in a volume without a name, unless that is forced', () => {
     const deployed = { spec: specOf('db:1@sha256:1'), isRunning: true };
-    const unchanged = withImageVolumes({ spec: specOf('db:1'), deployed }, declared);
-    assert.deepEqual(sourcesOf(unchanged), []);
-    assert.match(unchanged.notes.join(), /shoal volume import shop_db\.data\.1 -.*--force-recreate db/);
+    for (const image of ['db:1', 'db:2']) {
+      const { refusals } = withImageVolumes({ spec: specOf(image), deployed }, declared);
+      assert.match(refusals.join(), /shoal volume import shop_db\.data\.1 -.*--force-recreate db/);
+    }
     for (const change of [
       { spec: specOf('db:1', [], 1), deployed },
-      { spec: specOf('db:1@sha256:2'), deployed },
       { spec: specOf('db:1'), deployed: { ...deployed, isRunning: false } },
     ])
       assert.deepEqual(sourcesOf(withImageVolumes(change, declared)), [data]);

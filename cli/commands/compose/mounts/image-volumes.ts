@@ -10,7 +10,7 @@ import { serviceName } from '../../../../proto/compose/project/project.ts';
 import { clusterDigestOf, isClusterImage } from '../../../../proto/images/cluster-images.ts';
 import { withoutDigest } from '../../../../proto/images/resolution.ts';
 import type { ServiceSpec } from '../../../../proto/objects/objects.ts';
-import { isShoalError } from '../../../../proto/runtime/errors.ts';
+import { isShoalError, ShoalError } from '../../../../proto/runtime/errors.ts';
 import type { ImageAnswer, ImageQuestion } from '../../../../proto/volumes/image-volumes.ts';
 import type { ApiClient } from '../../../client/api-client.ts';
 import type { Context } from '../../../client/command-context.ts';
@@ -25,7 +25,7 @@ export function imageVolumeStep(
   context: Context,
   before: StackState,
   selected: readonly string[],
-  { dryRun }: { readonly dryRun?: boolean },
+  { dryRun, recreate }: { readonly dryRun?: boolean; readonly recreate: boolean },
 ): CompleteSpecs {
   const names = new Set(selected.map((name) => serviceName(before.name, name)));
   const changeOf = (spec: ServiceSpec): ServiceChange => {
@@ -33,15 +33,16 @@ export function imageVolumeStep(
     return { spec, deployed: state && { spec: state.service.Spec, isRunning: state.tasks.some(isRunning) } };
   };
   return async (specs, credentials) => {
-    const changes = specs.filter(({ Name }) => names.has(Name)).map(changeOf);
+    const changes = specs
+      .filter(({ Name }) => names.has(Name))
+      .map(changeOf)
+      .filter(({ deployed }) => recreate || !deployed);
     const answers = await answersOf(context.client(), changes, credentials, !dryRun);
-    return specs.map((given) => {
-      const change = changes.find(({ spec }) => spec === given);
-      if (!change) return given;
-      const { spec, notes } = withImageVolumes(change, answers.get(imageToRun(change)) ?? {});
-      printWarnings(notes);
-      return spec;
-    });
+    const results = changes.map((change) => withImageVolumes(change, answers.get(imageToRun(change)) ?? {}));
+    const refusals = results.flatMap((one) => one.refusals);
+    if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));
+    printWarnings(results.flatMap(({ notes }) => notes));
+    return specs.map((given) => results.find(({ spec }) => spec.Name === given.Name)?.spec ?? given);
   };
 }
 
