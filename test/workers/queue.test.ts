@@ -18,23 +18,38 @@ describe('the queue of files', () => {
     assert.equal(queue.isDone, true);
   });
 
-  it('gives one file that mostly waits in addition to the others', () => {
+  function takerOf(paths: string[]): (...ended: string[]) => string[] {
     const queue = new FileQueue(
-      ['a9', 'b8', 'c7', 'w2', 'w1', 'q5'],
+      paths,
       secondsOf,
       (path) => path === 'q5',
       (path) => path.startsWith('w'),
     );
-    const taken = () => [1, 2, 3, 4].flatMap(() => queue.take(2) ?? []);
-    const takenAfter = (...ended: string[]) => {
+    return (...ended) => {
       for (const path of ended) queue.end(path);
-      return taken();
+      return [1, 2, 3, 4].flatMap(() => queue.take(2) ?? []);
     };
-    assert.deepEqual(taken(), ['w2', 'a9', 'b8']);
-    assert.deepEqual(takenAfter('w2'), ['w1']);
+  }
+
+  it('gives one file that mostly waits in addition to the others', () => {
+    const takenAfter = takerOf(['a9', 'b8', 'c7', 'w8', 'w6', 'q5']);
+    assert.deepEqual(takenAfter(), ['w8', 'a9', 'b8']);
+    assert.deepEqual(takenAfter('w8'), ['w6']);
     assert.deepEqual(takenAfter('a9'), ['c7']);
     assert.deepEqual(takenAfter('b8', 'c7'), []);
-    assert.deepEqual(takenAfter('w1'), ['q5']);
+    assert.deepEqual(takenAfter('w6'), ['q5']);
+  });
+
+  it('gives the files that mostly wait as late as they can still end with the others', () => {
+    const takenAfter = takerOf(['a9', 'b8', 'c7', 'd6', 'w2', 'w1']);
+    assert.deepEqual(takenAfter(), ['a9', 'b8']);
+    assert.deepEqual(takenAfter('b8'), ['c7', 'w2']);
+  });
+
+  it('gives the files that mostly wait to the free workers when no others are left', () => {
+    const takenAfter = takerOf(['a1', 'w4', 'w3', 'w2']);
+    assert.deepEqual(takenAfter(), ['w4', 'a1']);
+    assert.deepEqual(takenAfter('a1'), ['w3']);
   });
 
   it('gives each file once, and those that need quiet when nothing else is under way', () => {
