@@ -111,7 +111,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
 
   before(async () => {
     folder = mkdtempSync(join(tmpdir(), 'shoal-previous-'));
-    previous = join(await buildPreviousRelease(join(folder, 'release')), 'dist', 'cli');
+    previous = join(await buildPreviousRelease(), 'dist', 'cli');
     [m1, m2, m3, worker] = await Promise.all([
       start('m1', previous),
       start('m2', previous),

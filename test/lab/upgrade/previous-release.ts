@@ -1,7 +1,16 @@
 /** The previous release, built from the repository's history. */
 import { execFile } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, realpathSync, symlinkSync } from 'node:fs';
-import { join } from 'node:path';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+} from 'node:fs';
+import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { repositoryRoot } from '../lab.ts';
 
@@ -11,12 +20,26 @@ const previousRelease = '841655db5a76a8b887f66da5b3c543795867c004';
 export const previousVersion = '0.2.0';
 
 /**
- * Builds the previous release in the new directory `folder`, and returns its path. Rejects with what to do when the
- * history lacks it.
+ * Returns the path of the previous release, which is built once and then kept in node_modules/.cache. Rejects with what
+ * to do when the history lacks it.
  */
-export async function buildPreviousRelease(folder: string): Promise<string> {
+export async function buildPreviousRelease(): Promise<string> {
+  const kept = join(repositoryRoot, 'node_modules', '.cache', `shoal-${previousRelease}`);
+  if (existsSync(kept)) return kept;
+  mkdirSync(dirname(kept), { recursive: true });
+  const folder = mkdtempSync(`${kept}-`);
+  try {
+    await buildIn(folder);
+    // Another test may have built it meanwhile.
+    if (!existsSync(kept)) renameSync(folder, kept);
+    return kept;
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+async function buildIn(folder: string): Promise<void> {
   await haveCommit(previousRelease);
-  mkdirSync(folder, { recursive: true });
   const archive = join(folder, 'source.tar');
   await git('archive', '--output', archive, previousRelease);
   await run('tar', ['-xf', archive, '-C', folder]);
@@ -26,7 +49,6 @@ export async function buildPreviousRelease(folder: string): Promise<string> {
     await run('npm', ['ci', '--no-audit', '--no-fund', '--loglevel=error'], { cwd: folder });
   }
   await run('npm', ['run', '-s', 'build'], { cwd: folder });
-  return folder;
 }
 
 function git(...args: string[]): Promise<unknown> {

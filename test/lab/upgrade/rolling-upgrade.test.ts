@@ -4,9 +4,7 @@
  */
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { readFileSync } from 'node:fs';
 import type { InspectedVolume } from '../../../proto/api/volumes.ts';
 import { daemonVersionLabel } from '../../../proto/objects/node-labels.ts';
 import type { Cluster, Config } from '../../../proto/objects/objects.ts';
@@ -54,7 +52,6 @@ const lookingUp = [
 describe('lab: an upgrade from the previous release', function () {
   this.timeout(600_000);
   let lab: Lab;
-  let folder: string | undefined;
   let previous: string;
   let managers: LabHost[];
   let unlockKey: string;
@@ -62,8 +59,7 @@ describe('lab: an upgrade from the previous release', function () {
   before(async function () {
     const missing = labMissing();
     if (missing) return this.skip();
-    folder = mkdtempSync(join(tmpdir(), 'shoal-previous-'));
-    previous = await buildPreviousRelease(join(folder, 'release'));
+    previous = await buildPreviousRelease();
     lab = await Lab.up(5, 'shoal-lab-upgrade');
     // Nodes of 0.2.0 answer the DNS queries of their tasks only where the firewall lets them in.
     await lab.allow('53/udp', 53);
@@ -105,7 +101,6 @@ describe('lab: an upgrade from the previous release', function () {
 
   after(async () => {
     await lab?.down();
-    if (folder !== undefined) rmSync(folder, { recursive: true, force: true });
   });
 
   /** Makes the managers keep so little of their log that a manager that was down for a moment gets a snapshot. */
