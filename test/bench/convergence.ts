@@ -9,7 +9,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { clientOf, formCluster, leaderHost, runningTasks } from '../lab/cluster.ts';
-import { Lab, type LabHost, labMissing, waitFor } from '../lab/lab.ts';
+import { Lab, type LabHost, labMissing, waitClosely } from '../lab/lab.ts';
 import { type Bench, type BenchOptions, sized } from './bench-options.ts';
 import type { Metric } from './report.ts';
 
@@ -58,7 +58,7 @@ class RuleMonitor {
 
   /** Waits for a line that matches, and returns when it arrived. */
   received(pattern: RegExp, withinMs = boundMs): Promise<number> {
-    return waitFor(`${pattern} on ${this.host.name}`, withinMs, () => {
+    return waitClosely(`${pattern} on ${this.host.name}`, withinMs, () => {
       return this.#lines.find(({ text }) => pattern.test(text))?.atMs;
     });
   }
@@ -120,7 +120,7 @@ async function makeService(host: LabHost): Promise<void> {
     ...['service', 'create', '-d', '--name', service, '--replicas', String(replicas), '--network', network],
     ...['--stop-grace-period', '1s', '--publish', '8080:80', 'busybox:lab', 'sleep', '1000000'],
   );
-  await waitFor('the service to run', boundMs * 2, async () => {
+  await waitClosely('the service to run', boundMs * 2, async () => {
     return (await runningTasks(host, service)).length === replicas;
   });
 }
@@ -150,7 +150,7 @@ const deleted = (port: number) => new RegExp(`^delete element inet shoal shoal_p
 async function warmUp(lab: Lab, monitors: readonly RuleMonitor[]): Promise<void> {
   const leader = await leaderHost(lab, lab.host(1));
   let port = firstPort;
-  await waitFor('every monitor to report a change', boundMs, async () => {
+  await waitClosely('every monitor to report a change', boundMs, async () => {
     port -= 1;
     await publish(leader, port);
     const received = monitors.map((monitor) => monitor.received(added(port), monitorMs));
@@ -178,7 +178,7 @@ async function staleRule(lab: Lab, monitors: readonly RuleMonitor[], port: numbe
   await publish(await leaderHost(lab, lab.host(1)), port + 1);
   const others = monitors.filter(({ host }) => host !== away);
   await Promise.all(others.map((monitor) => monitor.received(added(port + 1))));
-  await waitFor('the host to be lost', boundMs, async () => {
+  await waitClosely('the host to be lost', boundMs, async () => {
     const nodes = await clientOf(lab.host(1)).get<{ Status: { State: string } }[]>('/nodes');
     return nodes.some(({ Status }) => Status.State === 'down');
   });

@@ -3,7 +3,7 @@
  * and until the host is ready again after it was switched on. At full size each run has a new lab of 3 managers and 2 workers.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
-import { type LabHost, labMissing, waitFor } from '../lab/lab.ts';
+import { type LabHost, labMissing, waitClosely } from '../lab/lab.ts';
 import { type Bench, type BenchOptions, sized } from './bench-options.ts';
 import { type ListedTask, labUp, MeasuredCluster, type Side } from './measured-cluster.ts';
 import type { Limit, Metric } from './report.ts';
@@ -120,7 +120,7 @@ async function loseWorker(cluster: MeasuredCluster, note: Note): Promise<void> {
 /** Creates a service with tasks on every host. */
 async function spreadService(cluster: MeasuredCluster, observer: LabHost, name: string): Promise<string> {
   const id = await cluster.createService(observer, name, replicas);
-  await waitFor('the service to run', boundMs, async () => {
+  await waitClosely('the service to run', boundMs, async () => {
     return (await cluster.runningSlots(observer, id)) === replicas;
   });
   const nodes = new Set((await cluster.tasks(observer, id)).map(({ NodeID }) => NodeID));
@@ -151,7 +151,7 @@ async function allElsewhere(
   service: string,
   lostId: string,
 ): Promise<number> {
-  return waitFor('all tasks to run elsewhere', boundMs, async () => {
+  return waitClosely('all tasks to run elsewhere', boundMs, async () => {
     const running = await cluster.runningSlots(observer, service, lostId);
     return running === replicas && performance.now();
   });
@@ -166,7 +166,7 @@ async function firstWrite(cluster: MeasuredCluster, observer: LabHost): Promise<
   let count = 0;
   let succeededAtMs: number | undefined;
   let lastAttemptMs = -Infinity;
-  return waitFor('a write to succeed', boundMs, () => {
+  return waitClosely('a write to succeed', boundMs, () => {
     if (underWay < mostWritesUnderWay && performance.now() - lastAttemptMs >= writeEveryMs) {
       lastAttemptMs = performance.now();
       underWay += 1;

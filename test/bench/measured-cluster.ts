@@ -6,7 +6,7 @@ import { request } from 'node:http';
 import { text as readText } from 'node:stream/consumers';
 import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
 import { formCluster } from '../lab/cluster.ts';
-import { Lab, type LabHost, waitFor } from '../lab/lab.ts';
+import { Lab, type LabHost, waitClosely } from '../lab/lab.ts';
 import { sized } from './bench-options.ts';
 
 export type Side = 'ours' | 'peer';
@@ -44,7 +44,7 @@ export class MeasuredCluster {
 
   /** Waits until `observer` shows every node as ready and every manager as reachable. */
   async allReady(observer: LabHost, boundMs: number): Promise<void> {
-    await waitFor('all nodes to be ready', boundMs, async () => {
+    await waitClosely('all nodes to be ready', boundMs, async () => {
       const nodes = await this.nodes(observer);
       return (
         nodes.length === this.lab.hosts.length &&
@@ -85,7 +85,7 @@ export class MeasuredCluster {
   /** Removes the service, and waits until no host has a container of a task. */
   async removeService(observer: LabHost, id: string): Promise<void> {
     await this.#call(observer, 'DELETE', `/services/${id}`);
-    await waitFor('the containers to be gone', 120_000, async () => {
+    await waitClosely('the containers to be gone', 120_000, async () => {
       const left = await Promise.all(this.lab.hosts.map((host) => host.engine('ps', '-aq')));
       return left.every(({ stdout }) => stdout.trim() === '');
     });

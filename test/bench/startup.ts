@@ -1,5 +1,5 @@
 /** Seconds from the creation of a service until all of its replicas run: ours, and Docker Swarm on the same engine. */
-import { labMissing, waitFor } from '../lab/lab.ts';
+import { labMissing, waitClosely } from '../lab/lab.ts';
 import { type Bench, type BenchOptions, sized } from './bench-options.ts';
 import { labUp, MeasuredCluster, type Side } from './measured-cluster.ts';
 import type { Metric } from './report.ts';
@@ -44,7 +44,7 @@ async function secondsToRun(cluster: MeasuredCluster, name: string): Promise<num
   const begin = performance.now();
   const id = await cluster.createService(host, name, replicas);
   let nextCheckMs = 0;
-  await waitFor(`${replicas} replicas to run`, boundMs, async () => {
+  await waitClosely(`${replicas} replicas to run`, boundMs, async () => {
     if (performance.now() < nextCheckMs) return false;
     nextCheckMs = performance.now() + checkEveryMs;
     return (await cluster.runningSlots(host, id)) === replicas;

@@ -45,13 +45,23 @@ export function labMissing(): string | undefined {
   return missing.length > 0 ? `the lab needs ${missing.join(', ')}` : undefined;
 }
 
-/** Waits until `probe` returns a value other than undefined and false. Rejects after `boundMs` with `what`. */
-export async function waitFor<T>(
-  what: string,
-  boundMs: number,
-  probe: () => Promise<T | undefined | false> | T | undefined | false,
-): Promise<T> {
-  const end = performance.now() + boundMs;
+type Probe<T> = () => Promise<T | undefined | false> | T | undefined | false;
+
+/**
+ * Waits until `probe` returns a value other than undefined and false. Rejects after `boundMs` with `what`. It probes less
+ * often as it waits, to leave CPU time to other tests, and so returns up to 5 % of the wait late.
+ */
+export function waitFor<T>(what: string, boundMs: number, probe: Probe<T>): Promise<T> {
+  return poll(what, boundMs, probe, 0.05);
+}
+
+/** As `waitFor`, but it keeps probing often. Use it to measure a time, or to see a state that passes quickly. */
+export function waitClosely<T>(what: string, boundMs: number, probe: Probe<T>): Promise<T> {
+  return poll(what, boundMs, probe, 0);
+}
+
+async function poll<T>(what: string, boundMs: number, probe: Probe<T>, lateness: number): Promise<T> {
+  const startedMs = performance.now();
   let last: unknown = 'nothing yet';
   for (;;) {
     const askedAtMs = performance.now();
@@ -62,9 +72,11 @@ export async function waitFor<T>(
       last = error instanceof Error ? error.message : error;
     }
     const nowMs = performance.now();
-    if (nowMs > end) throw new Error(`waited ${boundMs} ms for ${what}; last: ${String(last)}`);
+    if (nowMs - startedMs > boundMs)
+      throw new Error(`waited ${boundMs} ms for ${what}; last: ${String(last)}`);
     // Pauses for at least as long as the probe took, so that the tested processes get half of the time.
-    await new Promise((resolve) => setTimeout(resolve, Math.min(Math.max(25, nowMs - askedAtMs), 500)));
+    const pauseMs = Math.max(25, nowMs - askedAtMs, (nowMs - startedMs) * lateness);
+    await new Promise((resolve) => setTimeout(resolve, Math.min(pauseMs, 500)));
   }
 }
 
@@ -176,7 +188,7 @@ export class LabHost {
     });
     this.#daemon.unref();
     closeSync(log);
-    await waitFor(`shoald on ${this.name} (see ${this.logPath})`, 90_000, () => this.#apiAnswers());
+    await waitClosely(`shoald on ${this.name} (see ${this.logPath})`, 90_000, () => this.#apiAnswers());
   }
 
   async #apiAnswers(): Promise<boolean> {

@@ -19,7 +19,7 @@ import { realClock } from '../../../cli/runtime.ts';
 import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/EndpointsUpdate.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { NetworkNamespace } from '../../agent/network/network-namespace.ts';
-import { labMissing, waitFor } from '../../lab/lab.ts';
+import { labMissing, waitClosely } from '../../lab/lab.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import type { Metric } from '../report.ts';
 import { dnsLookups } from './dns-lookups.ts';
@@ -140,7 +140,7 @@ class Plane {
    * a bridge that does not exist yet, so an empty plan alone proves nothing.
    */
   async settled(): Promise<void> {
-    await waitFor('the bridge to exist and the plan to be done', boundMs, async () => {
+    await waitClosely('the bridge to exist and the plan to be done', boundMs, async () => {
       const context = await this.plane.look();
       const hasBridges = context.desired.networks.every((one) => context.actual.bridges.has(bridgeName(one)));
       return hasBridges && difference(context).length === 0;

@@ -3,7 +3,7 @@
  * /etc/resolv.conf. Ours and Docker Swarm run on the same engine, and are measured in turn.
  */
 import { realImage } from '../../lab/images/real-images.ts';
-import { type LabHost, waitFor } from '../../lab/lab.ts';
+import { type LabHost, waitClosely } from '../../lab/lab.ts';
 import { type BenchOptions, sized } from '../bench-options.ts';
 import { labUp, MeasuredCluster, type Side } from '../measured-cluster.ts';
 import type { Metric } from '../report.ts';
@@ -46,7 +46,7 @@ async function startClient(host: LabHost, side: Side): Promise<() => Promise<num
     // A virtual address of Docker Swarm needs IPVS, which not every kernel has.
     ...['--endpoint-mode', 'dnsrr', image, 'sleep', '1000000'],
   );
-  const container = await waitFor(`the task of ${name}`, boundMs, async () => {
+  const container = await waitClosely(`the task of ${name}`, boundMs, async () => {
     const { stdout } = await host.engine(
       'ps',
       '-q',
@@ -59,6 +59,6 @@ async function startClient(host: LabHost, side: Side): Promise<() => Promise<num
   const measure = async () =>
     Number((await host.engine('exec', container, 'resolve', name, String(lookups))).stdout);
   // The first round also warms the server up.
-  await waitFor(`the name ${name}`, boundMs, measure);
+  await waitClosely(`the name ${name}`, boundMs, measure);
   return measure;
 }

@@ -1,7 +1,7 @@
 /** Limits a process and its children to a part of one processor, with a cgroup of its own (version 1 or 2). */
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { waitFor } from '../../lab/lab.ts';
+import { waitClosely } from '../../lab/lab.ts';
 
 const root = '/sys/fs/cgroup';
 const periodMicroseconds = 100_000;
@@ -47,7 +47,7 @@ export class CpuLimit {
 
   /** Removes the group. It becomes empty a moment after its last process has ended. */
   async remove(): Promise<void> {
-    await waitFor('the cgroup to be empty', emptyBoundMs, () => {
+    await waitClosely('the cgroup to be empty', emptyBoundMs, () => {
       try {
         rmdirSync(this.#folder);
         return true;

@@ -2,7 +2,7 @@
  * What happens in a cluster whose manager has too little processor time, and in one that loses half of its nodes at
  * once. The agents have simulated engines, use gRPC and TLS, and start all at once.
  */
-import { waitFor } from '../../lab/lab.ts';
+import { waitClosely } from '../../lab/lab.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import { type Metric, repeated } from '../report.ts';
 import { cpuLimitMissing } from './cpu-limit.ts';
@@ -100,7 +100,7 @@ async function untilState(
   progress: BenchOptions['progress'],
 ): Promise<ClusterState> {
   let nextCheckMs = 0;
-  return waitFor(what, boundMs, async () => {
+  return waitClosely(what, boundMs, async () => {
     if (performance.now() < nextCheckMs) return undefined;
     const state = await cluster.state();
     nextCheckMs = performance.now() + checkEveryMs;

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import type { Member } from '../../../manager/raft/raft-node.ts';
-import { waitFor } from '../../lab/lab.ts';
+import { waitClosely } from '../../lab/lab.ts';
 import { makeRoot } from '../../proto/certificates.ts';
 import { endProcess } from '../child-process.ts';
 import { clusterId, type LogSettings, MemberProcess } from './raft-member.ts';
@@ -102,7 +102,7 @@ export async function ourGroup(folder: string, settings: LogSettings = {}): Prom
     for (const handle of handles) if (await handle.process.leads()) return handle;
     return undefined;
   };
-  const leader = () => waitFor('one of ours to lead', 30_000, leading);
+  const leader = () => waitClosely('one of ours to lead', 30_000, leading);
   try {
     const members: Member[] = [];
     for (let raftId = 1; raftId <= memberCount; raftId += 1) {
@@ -208,7 +208,7 @@ export async function etcdGroup(folder: string, flags: readonly string[] = []): 
   const end = async (): Promise<void> => {
     await Promise.all(handles.map((handle) => handle.end()));
   };
-  const leader = () => waitFor('etcd to lead', 30_000, () => etcdLeader(handles));
+  const leader = () => waitClosely('etcd to lead', 30_000, () => etcdLeader(handles));
   try {
     const { client: address } = await leader();
     return {

@@ -7,7 +7,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { waitFor } from '../../lab/lab.ts';
+import { waitClosely } from '../../lab/lab.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import type { Limit, Metric } from '../report.ts';
 import { PutClient, putRequest } from './put-protocol.ts';
@@ -124,7 +124,11 @@ async function away(group: Group, note: Note): Promise<void> {
     const caughtUp = follower
       .restart()
       .then(() =>
-        waitFor('the follower to catch up', catchUpBoundMs, async () => (await follower.applied()) >= missed),
+        waitClosely(
+          'the follower to catch up',
+          catchUpBoundMs,
+          async () => (await follower.applied()) >= missed,
+        ),
       )
       .finally(() => {
         isBehind = false;

@@ -18,7 +18,7 @@ import { registerRaftServices } from '../../../manager/raft/transport/transport-
 import type { NodeIdentity } from '../../../proto/rpc/grpc.ts';
 import { createRpcServer } from '../../../proto/rpc/grpc-server.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
-import { repositoryRoot, waitFor } from '../../lab/lab.ts';
+import { repositoryRoot, waitClosely } from '../../lab/lab.ts';
 import { endProcess } from '../child-process.ts';
 import { keyOf, servePuts } from './put-protocol.ts';
 
@@ -180,7 +180,7 @@ export function runMember(): void {
     if (order.kind === 'count') return { kind: 'counted', counted: puts.counted };
     const { raftId } = order.member;
     await node?.addMember(order.member);
-    await waitFor(`member ${raftId} to vote`, boundMs, () =>
+    await waitClosely(`member ${raftId} to vote`, boundMs, () =>
       node?.status().members.some((member) => member.raftId === raftId && !member.isLearner),
     );
     return { kind: 'admitted' };
@@ -229,7 +229,7 @@ export async function startMember(
   peers.attach(node);
   registerRaftServices(server, node, peers, { clusterId, clock: realClock });
   if (members.length === 0 && !again) {
-    await waitFor('the first member to lead', boundMs, () => node.status().role === 'leader');
+    await waitClosely('the first member to lead', boundMs, () => node.status().role === 'leader');
   }
   return { node, member, disk, clientAddress: await servePuts((request) => put(node, request)) };
 }

@@ -10,7 +10,7 @@ import { type Change, encodeEntry } from '../../../manager/model/change.ts';
 import type { Disk } from '../../../manager/raft/log/disk.ts';
 import type { Member, RaftNode } from '../../../manager/raft/raft-node.ts';
 import { Store } from '../../../manager/store/store.ts';
-import { waitFor } from '../../lab/lab.ts';
+import { waitClosely } from '../../lab/lab.ts';
 import { ask, endProcess, serveOrders } from '../child-process.ts';
 import { type LoopMeasurement, StallMonitor } from '../stalls.ts';
 import { configOf, taskOf } from './many-objects.ts';
@@ -133,7 +133,7 @@ class StoreMember {
       return node.propose(encodeEntry({ now: realClock.now(), changes: [touched(count)] }));
     });
     if (order.again) {
-      await waitFor('the member to lead, with all of its log', boundMs, () => {
+      await waitClosely('the member to lead, with all of its log', boundMs, () => {
         const { role, appliedIndex, lastIndex } = this.node.status();
         return role === 'leader' && appliedIndex === lastIndex;
       });
@@ -145,7 +145,11 @@ class StoreMember {
     const { disk } = this.started!;
     const watch = new StallMonitor();
     this.wantedIndex = this.store.index + 1;
-    await waitFor('a snapshot', boundMs, async () => (await newestSnapshotIndex(disk)) >= this.wantedIndex);
+    await waitClosely(
+      'a snapshot',
+      boundMs,
+      async () => (await newestSnapshotIndex(disk)) >= this.wantedIndex,
+    );
     return watch.end();
   }
 
@@ -196,7 +200,7 @@ async function fill(node: RaftNode, objects: number): Promise<void> {
 
 async function admit(node: RaftNode, member: Member): Promise<void> {
   await node.addMember(member);
-  await waitFor(`member ${member.raftId} to vote`, boundMs, () =>
+  await waitClosely(`member ${member.raftId} to vote`, boundMs, () =>
     node.status().members.some(({ raftId, isLearner }) => raftId === member.raftId && !isLearner),
   );
 }

@@ -9,7 +9,7 @@ import { realClock } from '../../../cli/runtime.ts';
 import type { ServiceStatus } from '../../../proto/api/docker.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
-import { waitFor } from '../../lab/lab.ts';
+import { waitClosely } from '../../lab/lab.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import { ask, endProcess } from '../child-process.ts';
 import { forkAgents } from '../overload/overload-cluster.ts';
@@ -159,7 +159,7 @@ class Run {
     const seconds = stopwatch();
     await daemon.process.end('SIGKILL');
     let attempt = 0;
-    await waitFor('a write', boundMs, () =>
+    await waitClosely('a write', boundMs, () =>
       others[0]!.api.post('/configs/create', { Name: `write${attempt++}`, Data: 'eA==' }),
     );
     this.#record('leader-killed-write', 's', seconds());
@@ -175,7 +175,7 @@ class Run {
     for (const nodeId of healthy) this.#killed.add(nodeId);
     const seconds = stopwatch();
     await endProcess(this.#processes.shift()!);
-    await waitFor('the lost nodes to be down', boundMs, () => {
+    await waitClosely('the lost nodes to be down', boundMs, () => {
       const down = this.#markedDown();
       return healthy.every((nodeId) => down.has(nodeId));
     });
@@ -185,7 +185,7 @@ class Run {
   }
 
   async #findLeader(asked: MeasuredDaemon): Promise<{ nodeId: string; daemon: MeasuredDaemon }> {
-    return waitFor('a leader', boundMs, async () => {
+    return waitClosely('a leader', boundMs, async () => {
       const nodes = await asked.api.get<ClusterNode[]>('/nodes', { filters: '{"role":["manager"]}' });
       const node = nodes.find(({ ID, ManagerStatus }) => ManagerStatus?.Leader && !this.#killed.has(ID));
       const daemon = this.#managers.find(({ process }) => process.address === node?.ManagerStatus?.Addr);
@@ -195,14 +195,14 @@ class Run {
 
   async #untilConnected(managers: readonly MeasuredDaemon[]): Promise<void> {
     const addresses = managers.map(({ process }) => process.address);
-    await waitFor('all agents to have a session', boundMs, async () => {
+    await waitClosely('all agents to have a session', boundMs, async () => {
       const counts = await this.#askAgents<number>(() => ({ kind: 'sessions', addresses }));
       return counts.reduce((sum, count) => sum + count) === this.#nodes;
     });
   }
 
   async #untilRunning(): Promise<void> {
-    await waitFor('all tasks to run', boundMs, async () => {
+    await waitClosely('all tasks to run', boundMs, async () => {
       // Asking costs the leader time in proportion to the tasks.
       await delay(realClock, this.#nodes / 10);
       const services = await this.#leader.api.get<{ ServiceStatus: ServiceStatus }[]>('/services', {

@@ -8,7 +8,7 @@ import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import type { InspectedVolume } from '../../../proto/api/volumes.ts';
 import { clientOf, formCluster, tasksOf } from '../../lab/cluster.ts';
-import { type Lab, type LabHost, labMissing, waitFor } from '../../lab/lab.ts';
+import { type Lab, type LabHost, labMissing, waitClosely } from '../../lab/lab.ts';
 import { create, serviceOf, waitForRunning } from '../../lab/requests.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import { labUp } from '../measured-cluster.ts';
@@ -166,7 +166,7 @@ class MovingCluster {
     await owner.engine('volume', 'create', name);
     const script = `cd ${directoryOf(owner, name)}; for at in $(seq ${directories}); do mkdir $at; (cd $at; ${fill}); done; sync -f .`;
     await owner.exec('sh', '-ec', script);
-    await waitFor(`${name} to be recorded`, 30_000, () =>
+    await waitClosely(`${name} to be recorded`, 30_000, () =>
       this.#manager.shoal('volume', 'assign', name, owner.name),
     );
   }
@@ -178,11 +178,11 @@ class MovingCluster {
         .trim()
         .split('\n')
         .map(Number);
-    const first = await waitFor('the service to write', boundMs, () => beats().length);
+    const first = await waitClosely('the service to write', boundMs, () => beats().length);
     const seconds = await work();
     await waitForRunning(this.#manager, 'db', 1);
     const written = beats().length;
-    await waitFor('the service to write again', boundMs, () => beats().length > written);
+    await waitClosely('the service to write again', boundMs, () => beats().length > written);
     const times = beats().slice(first - 1);
     await this.#cleanUp();
     return { seconds, downtime: Math.max(...times.slice(1).map((time, at) => time - times[at]!)) };
@@ -207,7 +207,7 @@ class MovingCluster {
   async stopCopyStart(): Promise<number> {
     const [owner, other] = this.#workers;
     await this.#scale(0);
-    await waitFor('the task to stop', boundMs, async () =>
+    await waitClosely('the task to stop', boundMs, async () =>
       (await tasksOf(this.#manager, 'db')).every(({ Status }) => Status.State !== 'running'),
     );
     const from = `${owner.address}::volumes/data/_data/`;
@@ -228,7 +228,7 @@ class MovingCluster {
   /** Each run starts with the same free space and no unwritten data. */
   async #cleanUp(): Promise<void> {
     const other = this.#workers[1];
-    const names = await waitFor('the former data to be an old copy', boundMs, async () => {
+    const names = await waitClosely('the former data to be an old copy', boundMs, async () => {
       const listed = (await other.engine('volume', 'ls', '-q')).stdout.split('\n').filter(Boolean);
       return !listed.includes('data') && listed;
     });

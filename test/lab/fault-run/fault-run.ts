@@ -5,7 +5,7 @@
  */
 import type { Config, Service } from '../../../proto/objects/objects.ts';
 import { clientOf, containersOn, isReady, nodesSeenBy, runningTasks, tasksOf } from '../cluster.ts';
-import { Lab, type LabHost, waitFor } from '../lab.ts';
+import { Lab, type LabHost, waitClosely } from '../lab.ts';
 import { idle } from '../requests.ts';
 import { Daemons } from './daemons.ts';
 import { HostDisks } from './disks.ts';
@@ -65,7 +65,7 @@ export async function runFaults(options: FaultRunOptions): Promise<FaultRunRepor
       '500ms',
       ...idle,
     );
-    await waitFor(
+    await waitClosely(
       'the first tasks to run',
       60_000,
       async () => (await runningTasks(first, service)).length === 4,
@@ -122,7 +122,7 @@ async function form(lab: Lab, daemons: Daemons): Promise<void> {
     );
     await host.shoal('swarm', 'join', '--token', token.trim(), `${first!.address}:2377`);
   }
-  await waitFor('all nodes to be ready', 60_000, async () => {
+  await waitClosely('all nodes to be ready', 60_000, async () => {
     const nodes = await nodesSeenBy(first!);
     return nodes.filter(isReady).length === hosts;
   });
@@ -149,7 +149,7 @@ async function lostOrWrong(lab: Lab, load: Load): Promise<string[]> {
  */
 async function converged(lab: Lab): Promise<void> {
   const observer = lab.host(1);
-  await waitFor('everything to run as asked', convergenceMs, async () => {
+  await waitClosely('everything to run as asked', convergenceMs, async () => {
     const nodes = await within(answerMs, nodesSeenBy(observer));
     const unfit = nodes.filter((node) => !isReady(node) || node.Status.Message);
     const names = unfit.map(

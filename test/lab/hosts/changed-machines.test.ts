@@ -4,7 +4,7 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { Cluster } from '../../../proto/objects/objects.ts';
 import { clientOf, containerFingerprint, isReady, nodesSeenBy, tasksOf } from '../cluster.ts';
-import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { Lab, type LabHost, labMissing, waitClosely, waitFor } from '../lab.ts';
 import { create, nodeNamed, swarmOf, waitForRunning, webServer } from '../requests.ts';
 
 const patienceMs = 60_000;
@@ -140,7 +140,11 @@ describe('lab: machines that change', () => {
     const stoppedMs = performance.now();
     await lab.script('freeze', worker.name);
     try {
-      await waitFor('the node to be down', 3 * patienceMs, async () => (await statusOf()).State === 'down');
+      await waitClosely(
+        'the node to be down',
+        3 * patienceMs,
+        async () => (await statusOf()).State === 'down',
+      );
       // The last heartbeat was up to a second before the stop.
       assert.ok(performance.now() - stoppedMs > 13_000, (await statusOf()).Message);
     } finally {

@@ -15,7 +15,7 @@ import type { Service } from '../../../proto/objects/objects.ts';
 import { type Load, type LoadResult, startLoad } from '../clients/http-load.ts';
 import { httpServer } from '../clients/http-server.ts';
 import { clientOf, formCluster, isReady, leaderHost, nodesSeenBy, runningTasks } from '../cluster.ts';
-import { Lab, labMissing, waitFor } from '../lab.ts';
+import { Lab, labMissing, waitClosely, waitFor } from '../lab.ts';
 
 const fromEnvironment = (name: string, otherwise: number) => Number(process.env[name] ?? otherwise);
 const hostCount = fromEnvironment('SHOAL_LOAD_HOSTS', 3);
@@ -202,7 +202,7 @@ describe('lab: a service under load', () => {
     const results = await underLoad('power loss of a node', rates.at(-1)!, async () => {
       offAtMs = now();
       await lost.powerOff();
-      await waitFor('the node to be down', boundMs, async () => {
+      await waitClosely('the node to be down', boundMs, async () => {
         const all = await nodesSeenBy(lab.host(1));
         return all.some(({ ID, Status }) => ID === lostId && Status.State === 'down');
       });

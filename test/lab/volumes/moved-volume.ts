@@ -6,7 +6,7 @@ import { ApiClient } from '../../../cli/client/api-client.ts';
 import type { InspectedVolume } from '../../../proto/api/volumes.ts';
 import type { MoveOperation } from '../../../proto/volumes/operations.ts';
 import { clientOf, formCluster } from '../cluster.ts';
-import { type Lab, type LabHost, type ShoaldOptions, waitFor } from '../lab.ts';
+import { type Lab, type LabHost, type ShoaldOptions, waitClosely, waitFor } from '../lab.ts';
 import { create } from '../requests.ts';
 
 /** It stops only while there is no file `hold`, and its last line is written after the signal. */
@@ -90,7 +90,7 @@ export class MovedVolume {
   }
 
   async reached(step: MoveOperation['Step']): Promise<void> {
-    await waitFor(`the step ${step}`, 60_000, async () => {
+    await waitClosely(`the step ${step}`, 60_000, async () => {
       const { Operation, Outcome } = await this.inspect();
       assert.equal(
         (Operation as MoveOperation | undefined)?.Step,

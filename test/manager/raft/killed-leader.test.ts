@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import type { Member } from '../../../manager/raft/raft-node.ts';
 import { PutClient, putRequest } from '../../bench/raft/put-protocol.ts';
 import { clusterId, MemberProcess } from '../../bench/raft/raft-member.ts';
-import { waitFor } from '../../lab/lab.ts';
+import { waitClosely } from '../../lab/lab.ts';
 import { makeRoot, type TestRoot } from '../../proto/certificates.ts';
 
 const rounds = Number(process.env.SHOAL_KILL_ROUNDS ?? 2);
@@ -113,9 +113,9 @@ describe('a killed leader that comes back under load', function () {
   it(`never deposes the healthy leader, and nothing acknowledged is lost, in ${rounds} rounds`, async () => {
     const loading = Array.from({ length: clients }, (_, number) => load(number));
     for (let round = 1; round <= rounds; round += 1) {
-      const killed = await waitFor('one to lead', boundMs, leader);
+      const killed = await waitClosely('one to lead', boundMs, leader);
       killed.process.kill();
-      const next = await waitFor('another one to lead', boundMs, async () => {
+      const next = await waitClosely('another one to lead', boundMs, async () => {
         const found = await leader();
         return found !== killed && found;
       });
@@ -123,12 +123,12 @@ describe('a killed leader that comes back under load', function () {
       const { raftId, address } = killed.member;
       Object.assign(killed, await start(raftId, address));
       const { applied } = await next.process.role();
-      await waitFor('the killed one to catch up', boundMs, async () => {
+      await waitClosely('the killed one to catch up', boundMs, async () => {
         const role = await killed.process.role();
         return role.leaderId === next.member.raftId && role.applied >= applied;
       });
       const before = acknowledged;
-      await waitFor('the load to go on', boundMs, () => acknowledged >= before + 10 * clients);
+      await waitClosely('the load to go on', boundMs, () => acknowledged >= before + 10 * clients);
       const after = await next.process.role();
       assert.deepEqual(
         [after.leads, after.term],
@@ -139,10 +139,14 @@ describe('a killed leader that comes back under load', function () {
     isLoading = false;
     const told = await Promise.all(loading);
     assert.ok(told.every(({ lastAcknowledged }) => lastAcknowledged > 0));
-    const last = await waitFor('one to lead', boundMs, leader);
+    const last = await waitClosely('one to lead', boundMs, leader);
     const { applied } = await last.process.role();
     for (const seat of seats) {
-      await waitFor('all to catch up', boundMs, async () => (await seat.process.role()).applied >= applied);
+      await waitClosely(
+        'all to catch up',
+        boundMs,
+        async () => (await seat.process.role()).applied >= applied,
+      );
       await checkNothingIsLost(seat, told);
     }
   });
