@@ -10,7 +10,11 @@ export function clientOf(host: LabHost): ApiClient {
 }
 
 /** Starts shoald on every host and joins them: the first `managers` of them as managers, the others as workers. */
-export async function formCluster(lab: Lab, managers: number, options: ShoaldOptions = {}): Promise<void> {
+export async function formCluster(
+  lab: { readonly hosts: readonly LabHost[] },
+  managers: number,
+  options: ShoaldOptions = {},
+): Promise<void> {
   await Promise.all(lab.hosts.map((host) => host.startShoald(options)));
   const [first, ...others] = lab.hosts;
   await first!.shoal('swarm', 'init', '--advertise-addr', first!.address);

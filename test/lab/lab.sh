@@ -34,8 +34,9 @@
 # answers NXDOMAIN, and a firewall drops incoming packets except those of other hosts to the ports of docs/networks.md.
 #
 # Profiles: LAB_NET and LAB_PREFIX (24; the length of the LAN's prefix), LAB_SECOND_NET (e.g. 192.168.77: an eth1 in this /24 on a
-#   second switch; partition and cut concern only eth0), LAB_IMAGE_STORE=containerd, LAB_USERNS_REMAP=1 (root of containers
-#   is user 231072 and group 296608), LAB_FIREWALL=off (for hosts that get another firewall).
+#   second switch; partition and cut concern only eth0), LAB_IMAGE_STORE=containerd (or for some hosts only:
+#   LAB_CONTAINERD_HOSTS="h2 h4"), LAB_USERNS_REMAP=1 (root of containers is user 231072 and group 296608),
+#   LAB_FIREWALL=off (for hosts that get another firewall).
 # Environment: LAB_NAME (shoal-lab), LAB_DATA (/var/lib/$LAB_NAME), LAB_NET (10.77.0),
 #   LAB_DOCKERD_FLAGS (more flags for dockerd), LAB_ENGINE (a program to run in place of the built-in
 #   dockerd line; it gets LAB_HOST LAB_IP LAB_SOCK LAB_HOSTDATA LAB_CGROUP and must answer GET /_ping on LAB_SOCK),
@@ -147,7 +148,8 @@ as_engine() { # start the engine in the background; also entered by nsenter for 
   if [[ -n ${LAB_ENGINE:-} ]]; then setsid "$LAB_ENGINE" </dev/null >>"$LAB_DATA/$h/engine.log" 2>&1 9>&- &
   else rm -f /run/docker.pid
     local profile=(--storage-driver overlay2)
-    [[ ${LAB_IMAGE_STORE:-} != containerd ]] || profile=(--feature containerd-snapshotter=true)
+    if [[ ${LAB_IMAGE_STORE:-} == containerd || " ${LAB_CONTAINERD_HOSTS:-} " == *" $h "* ]]; then
+      profile=(--feature containerd-snapshotter=true); fi
     [[ -z ${LAB_USERNS_REMAP:-} ]] || profile+=(--userns-remap nobody:nogroup)
     # shellcheck disable=SC2086
     setsid dockerd -H "unix://$LAB_SOCK" --data-root "$LAB_DATA/$h/docker" --exec-root /run/docker --pidfile /run/docker.pid \

@@ -21,6 +21,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'conformance/clients/clients': { seconds: 82, feature: 'Docker’s API, by three clients' },
   'lab/benches/tiny-benches': { seconds: 307 },
   'lab/comparison/comparison': { seconds: 147 },
+  'lab/compose/builds': { seconds: 80 },
   'lab/compose/compose': { seconds: 84 },
   'lab/dashboard/dashboard': { seconds: 65, feature: 'the dashboard' },
   'lab/debian/debian-13': { seconds: 149, needsQuiet: true },

@@ -2,12 +2,14 @@
 # build.sh NAME - makes real programs for the lab out of Debian's packages, without installing them and without a registry.
 #   postgres, nginx, redis, glibc-client, musl-client   a docker-archive with the tag NAME:lab
 #   registry                                            a directory with docker-registry and htpasswd
+#   ssh-server                                          a directory with sshd
 # It prints the path of the result. Results are kept in /var/cache/shoal-lab until this file or resolve.c changes.
 set -euo pipefail
 name=${1:?usage: build.sh NAME}
 here=$(dirname "$(readlink -f "$0")")
 cache=/var/cache/shoal-lab/$(cat "$here/build.sh" "$here/resolve.c" | sha256sum | cut -c1-12)
-if [[ $name == registry ]]; then result=$cache/registry; else result=$cache/$name.tar; fi
+declare -A programs=([registry]='docker-registry apache2-utils' [ssh-server]=openssh-server)
+if [[ ${programs[$name]:-} ]]; then result=$cache/$name; else result=$cache/$name.tar; fi
 multiarch=$(uname -m)-linux
 
 # Unpacks these packages, and those of their dependencies that this machine lacks, into $packages.
@@ -143,7 +145,8 @@ if [[ ! -e $result ]]; then
   rm -rf "$work"
   trap 'rm -rf "$work"' EXIT
   mkdir -p "$packages" "$root"
-  if [[ $name == registry ]]; then unpack docker-registry apache2-utils; mv "$packages" "$work/result"
+  # shellcheck disable=SC2086
+  if [[ ${programs[$name]:-} ]]; then unpack ${programs[$name]}; mv "$packages" "$work/result"
   else add_busybox; "image_$name"; write_archive; fi >&2
   mv "$work/result" "$result"
 fi

@@ -28,3 +28,8 @@ export function realImage(name: RealImageName): Promise<string> {
 export function registryPackages(): Promise<string> {
   return build('registry');
 }
+
+/** The directory into which the package openssh-server is unpacked. Installing it would make this machine an ssh server. */
+export function sshServerPackages(): Promise<string> {
+  return build('ssh-server');
+}

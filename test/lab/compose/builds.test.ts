@@ -1,0 +1,153 @@
+/** Images that are built outside of the cluster reach its nodes without a registry, with both image stores. */
+import assert from 'node:assert/strict';
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import type { ListedImage } from '../../../proto/api/images.ts';
+import type { Cluster } from '../../../proto/objects/objects.ts';
+import { writeFiles } from '../../cli/compose/project-folder.ts';
+import { Workstation, workstationMissing } from '../clients/workstation.ts';
+import { clientOf, containerFingerprint, containersOn, formCluster, leaderHost } from '../cluster.ts';
+import { realImage } from '../images/real-images.ts';
+import { Lab, type LabHost, waitFor } from '../lab.ts';
+import { runInContainer, serviceOf } from '../requests.ts';
+
+const project = {
+  'compose.yaml': {
+    services: {
+      web: { build: '.', ports: ['8080:80'], deploy: { mode: 'global', update_config: { parallelism: 0 } } },
+    },
+  },
+  Dockerfile: 'FROM nginx:lab\nCOPY site.conf /etc/nginx/conf.d/default.conf\nRUN nginx -t\n',
+};
+const siteWith = (text: string) => ({ 'site.conf': `server {\n  listen 80;\n  return 200 "${text}";\n}\n` });
+
+describe('lab: builds without a registry', () => {
+  let lab: Lab;
+  let managers: LabHost[];
+  /** It has the containerd store, and reaches h1 over ssh. */
+  let laptop: Workstation;
+  let sshHost: string;
+  /** It has the classic store, and stays outside of the cluster until the last test. */
+  let spare: LabHost;
+  let firstImage: string;
+
+  const shoal = (...words: string[]) => laptop.run('shop', 'shoal', '-H', sshHost, ...words);
+  const upWithBuild = () => shoal('compose', 'up', '--build', '--wait');
+  const deployedImage = async (observer = lab.host(1)) =>
+    (await serviceOf(observer, 'shop_web')).Spec.TaskTemplate.ContainerSpec.Image;
+
+  /** What nginx answers in each container of the hosts. */
+  async function answersOn(hosts: readonly LabHost[]): Promise<string[]> {
+    const answers = hosts.map(async (host) => {
+      const containers = await containersOn(host);
+      return Promise.all(containers.map((id) => runInContainer(host, id, 'wget', '-qO-', '127.0.0.1')));
+    });
+    return (await Promise.all(answers)).map((texts) => texts.join());
+  }
+
+  async function waitForAnswer(hosts: readonly LabHost[], text: string): Promise<void> {
+    const expected = hosts.map(() => text);
+    await waitFor(`the answer "${text}"`, 60_000, async () => {
+      assert.deepEqual(await answersOn(hosts), expected);
+      return true;
+    });
+  }
+
+  before(async function () {
+    if (workstationMissing()) return this.skip();
+    lab = await Lab.up(5, 'shoal-builds', { LAB_CONTAINERD_HOSTS: 'h2 h4' });
+    managers = lab.hosts.slice(0, 3);
+    spare = lab.host(5);
+    laptop = await Workstation.on(lab, lab.host(4));
+    writeFiles(join(laptop.home, 'shop'), { ...project, ...siteWith('one') });
+    [sshHost] = await Promise.all([
+      laptop.authorizeAt(lab.host(1)),
+      realImage('nginx').then((path) => laptop.host.engine('load', '-i', path)),
+      formCluster({ hosts: managers }, 3, { flags: ['--host', 'tcp://0.0.0.0:2376'] }),
+    ]);
+    const stores = await Promise.all(lab.hosts.map((host) => host.engine('info', '--format', '{{.Driver}}')));
+    assert.deepEqual(
+      stores.map(({ stdout }) => stdout.trim()),
+      ['overlay2', 'overlayfs', 'overlay2', 'overlayfs', 'overlay2'],
+    );
+  });
+
+  after(() => lab?.down());
+
+  it('builds a project on a host outside of the cluster, and runs it on every node', async () => {
+    await upWithBuild();
+    firstImage = await deployedImage();
+    assert.match(firstImage, /^shoal\.internal\/shop-web:latest@sha256:[0-9a-f]{64}$/);
+    await waitForAnswer(managers, 'one');
+    const published = () => laptop.run('.', 'curl', '-sSf', '-m', '5', 'http://h2:8080');
+    assert.equal((await waitFor('the published port', 30_000, published)).stdout, 'one');
+  });
+
+  it('restarts nothing when the build is unchanged', async () => {
+    const state = async () => ({
+      spec: (await serviceOf(lab.host(1), 'shop_web')).Spec,
+      containers: await Promise.all(managers.map(containerFingerprint)),
+    });
+    const before = await state();
+    await upWithBuild();
+    assert.deepEqual(await state(), before);
+  });
+
+  it('runs a changed line on every node', async () => {
+    writeFiles(join(laptop.home, 'shop'), siteWith('two'));
+    await upWithBuild();
+    assert.notEqual(await deployedImage(), firstImage);
+    await waitForAnswer(managers, 'two');
+  });
+
+  it('returns to the first image with a rollback', async () => {
+    await shoal('stack', 'rollback', '--to', '1', 'shop');
+    assert.equal(await deployedImage(), firstImage);
+    await waitForAnswer(managers, 'one');
+  });
+
+  it('runs an image that a user with the role deploy has pushed over TLS, and removes its blobs with image rm', async () => {
+    const runner = await Workstation.on(lab, spare);
+    const tlsHost = await runner.enrolAt(lab.host(3), 'ci', '--role', 'deploy');
+    const asUser = (...words: string[]) => runner.run('.', 'shoal', '-H', tlsHost, ...words);
+    const blobs = () => managers.map(blobsOn);
+    const waitForBlobs = (what: string, count: number) =>
+      waitFor(what, 30_000, () => blobs().every((names) => names.length === count));
+    const before = blobs();
+    writeFiles(runner.home, { 'tool/Dockerfile': 'FROM busybox:lab\nRUN echo pushed >/word\n' });
+    await runner.run('tool', 'docker', 'build', '-t', 'tool:1', '.');
+
+    await asUser('image', 'push', 'tool:1');
+    assert.match((await asUser('image', 'ls')).stdout, /tool/);
+    // Two layers and the configuration.
+    await waitForBlobs('all managers to have the new blobs', before[0]!.length + 3);
+    const job = ['--name', 'tool', '--mode', 'global-job', 'shoal.internal/tool:1', 'cat', '/word'];
+    await asUser('service', 'create', ...job);
+    assert.equal((await asUser('service', 'logs', '--raw', 'tool')).stdout, 'pushed\n'.repeat(3));
+
+    await asUser('service', 'rm', 'tool');
+    await asUser('image', 'rm', 'tool:1');
+    await waitForBlobs('all managers to remove the blobs', before[0]!.length);
+    assert.deepEqual(blobs(), before);
+  });
+
+  it('gives the image to a new node when the host that built it and the leader are off', async () => {
+    const leader = await leaderHost(lab, lab.host(1));
+    const survivor = managers.find((host) => host !== leader)!;
+    const { JoinTokens } = await clientOf(survivor).get<Cluster>('/swarm');
+    const images = await clientOf(survivor).get<ListedImage[]>('/swarm/images');
+    assert.ok(images.some(({ Reference }) => Reference === firstImage));
+    assert.doesNotMatch((await spare.engine('images')).stdout, /shop|nginx/);
+    await Promise.all([lab.script('kill', laptop.host.name, leader.name), spare.startShoald()]);
+    await waitFor('a new leader', 30_000, async () => (await leaderHost(lab, survivor)) !== leader);
+
+    await spare.shoal('swarm', 'join', '--token', JoinTokens.Worker, `${survivor.address}:2377`);
+    await waitForAnswer([spare], 'one');
+  });
+});
+
+/** The names of the files in which a manager keeps images. */
+function blobsOn(manager: LabHost): string[] {
+  const entries = readdirSync(join(manager.dataDir, 'images'), { recursive: true, withFileTypes: true });
+  return entries.flatMap((entry) => (entry.isFile() ? [entry.name] : [])).sort();
+}
