@@ -5,6 +5,7 @@ import { convergence } from './convergence.ts';
 import { dashboard } from './dashboard/dashboard.ts';
 import { dataplane } from './dataplane/dataplane.ts';
 import { failover } from './failover.ts';
+import { images } from './images/images.ts';
 import { lists } from './lists.ts';
 import { overload } from './overload/overload.ts';
 import { raft } from './raft/raft.ts';
@@ -35,4 +36,5 @@ export const benches: readonly Bench[] = [
   idle,
   soak,
   volumes,
+  images,
 ];

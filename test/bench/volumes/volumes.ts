@@ -5,7 +5,6 @@
 import { spawnSync } from 'node:child_process';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { text } from 'node:stream/consumers';
 import type { InspectedVolume } from '../../../proto/api/volumes.ts';
 import { clientOf, formCluster, tasksOf } from '../../lab/cluster.ts';
 import { type Lab, type LabHost, labMissing, waitClosely } from '../../lab/lab.ts';
@@ -13,6 +12,7 @@ import { create, serviceOf, waitForRunning } from '../../lab/requests.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import { labUp } from '../measured-cluster.ts';
 import { type Metric, ownMetric } from '../report.ts';
+import { limitLinks, markedDown, secondsOf, watchMemory } from '../transfers.ts';
 
 /** Of 1 MB each, in directories of 100. */
 const largeFiles = sized(2_000, 100);
@@ -70,7 +70,7 @@ async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metr
       ownMetric('memory-growth', 'MB', largeGrowth, 100),
       ownMetric('many-files-move-time', 's', [smallSeconds]),
       ownMetric('many-files-memory-growth', 'MB', growth(), 100),
-      ownMetric('nodes-marked-down', 'nodes', [await cluster.markedDown(since)], 0),
+      ownMetric('nodes-marked-down', 'nodes', [await markedDown(lab.host(1), since)], 0),
     ];
   } finally {
     // Removing this many files can take longer than the lab's script may.
@@ -83,27 +83,6 @@ async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metr
 interface Sample {
   readonly seconds: number;
   readonly downtime: number;
-}
-
-/** The result says by how many MB the peak of each daemon's resident memory has exceeded its present size. */
-function watchMemory(hosts: readonly LabHost[]): () => number[] {
-  const megabytes = (host: LabHost, field: string) =>
-    host
-      .shoaldPids()
-      .map((pid) =>
-        Number(new RegExp(`${field}:\\s*(\\d+)`).exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]),
-      )
-      .reduce((sum, kibibytes) => sum + (kibibytes * 1024) / 1e6, 0);
-  // This resets the peak.
-  for (const pid of hosts.flatMap((host) => host.shoaldPids())) writeFileSync(`/proc/${pid}/clear_refs`, '5');
-  const before = hosts.map((host) => megabytes(host, 'VmRSS'));
-  return () => hosts.map((host, at) => megabytes(host, 'VmHWM') - before[at]!);
-}
-
-async function secondsOf(work: () => Promise<unknown>): Promise<number> {
-  const startedMs = performance.now();
-  await work();
-  return (performance.now() - startedMs) / 1000;
 }
 
 class MovingCluster {
@@ -120,8 +99,7 @@ class MovingCluster {
 
   async start(): Promise<void> {
     await this.#lab.allow(rsyncPort);
-    for (const host of this.#lab.hosts)
-      await host.exec('tc', ...'qdisc add dev eth0 root tbf rate 1gbit burst 1mb latency 20ms'.split(' '));
+    await limitLinks(this.#lab.hosts);
     await formCluster(this.#lab, 1);
     for (const host of this.#workers) {
       const config = join(dirname(host.dataDir), 'rsyncd.conf');
@@ -234,12 +212,6 @@ class MovingCluster {
     });
     for (const name of names) await other.engine('volume', 'rm', name);
     await other.exec('sh', '-c', `rm -rf ${plainCopyOf(other)}; sync -f ${other.dataDir}`);
-  }
-
-  async markedDown(since: string): Promise<number> {
-    const query = { since, until: String(Date.now() / 1000), filters: '{"type":["node"]}' };
-    const events = await text(await clientOf(this.#manager).open('GET', '/events', query));
-    return events.split('\n').filter((line) => line.includes('"state.new":"down"')).length;
   }
 }
 

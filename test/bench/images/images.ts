@@ -1,0 +1,238 @@
+/**
+ * Deploys images from a host outside of the cluster, over ssh and on links of 1 Gbit/s. The peer is what users do with a
+ * registry: `docker push` to Debian's docker-registry, and the same update of a service on the same cluster.
+ */
+import { copyFileSync, existsSync, readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import type { ListedTask } from '../../../cli/output/task-table.ts';
+import type { ListedImage } from '../../../proto/api/images.ts';
+import { clusterHost } from '../../../proto/images/cluster-images.ts';
+
+import { writeFiles } from '../../cli/compose/project-folder.ts';
+import { homeOn, installShoal, Workstation, workstationMissing } from '../../lab/clients/workstation.ts';
+import { clientOf, formCluster } from '../../lab/cluster.ts';
+import { registryAddress, startLabRegistry } from '../../lab/images/registry.ts';
+import { type Lab, type LabHost, waitClosely } from '../../lab/lab.ts';
+import { idle } from '../../lab/requests.ts';
+import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
+import { labUp, type Side } from '../measured-cluster.ts';
+import { type Metric, ownMetric } from '../report.ts';
+import { limitLinks, markedDown, secondsOf, watchMemory } from '../transfers.ts';
+
+const baseBytes = sized(200e6, 2e6);
+const changedBytes = 1e6;
+const largeBytes = sized(2e9, 5e6);
+/** The last node is a worker. All nodes but the first run the service, so both managers and a worker get the image. */
+const nodeCount = sized(4, 2);
+const defaultRuns = 9;
+const boundMs = 900_000;
+
+/** The bytes are random, so that nothing can be compressed. Each side has a base of its own, in files of 100 kB. */
+const dockerfile = `FROM busybox:lab
+ARG SIDE
+RUN mkdir /base; for at in $(seq ${baseBytes / 1e5}); do head -c 100000 /dev/urandom >/base/$at; done
+ARG BYTES VERSION
+RUN head -c $BYTES /dev/urandom >/app
+`;
+
+/** Loaded into `shoal`: when the program exits, this adds its peak of resident memory in MB to a file. */
+const peakRecorder = `process.on('exit', () => {
+  require('node:fs').appendFileSync(__dirname + '/peak-memory', process.resourceUsage().maxRSS * 1024 / 1e6 + '\\n');
+});`;
+
+export const images: Bench = {
+  name: 'images',
+  description: 'deploys of a changed layer and of 2 GB: bytes, time, memory; peer: docker push to a registry',
+  missing: workstationMissing,
+  run: measure,
+};
+
+async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metric[]> {
+  const lab = await labUp(nodeCount + 1);
+  try {
+    const cluster = await DeployingCluster.start(lab);
+    const since = String(Math.floor(Date.now() / 1000));
+    const sides: Side[] = withPeer ? ['peer', 'ours'] : ['ours'];
+    const samples = { ours: [] as Sample[], peer: [] as Sample[] };
+    // Run 0 also sends the base.
+    for (let run = 0; run <= (runs ?? defaultRuns); run += 1) {
+      for (const side of run % 2 === 0 ? sides : [...sides].reverse()) {
+        const sample = await cluster.deploy(side, await cluster.build(side, `v${run}`, changedBytes));
+        samples[side].push(sample);
+        const [seconds, push] = [sample.seconds, sample.pushSeconds].map((time) => time.toFixed(2));
+        const received = sample.received.map((megabytes) => megabytes.toFixed(2)).join(', ');
+        progress(`run ${run}, ${side}: ${seconds} s, of which ${push} s to push; received ${received} MB`);
+      }
+    }
+    progress(`deploying a layer of ${largeBytes / 1e6} MB`);
+    const large = await cluster.deployLarge();
+    const changes = (name: string, unit: string, valuesOf: (sample: Sample) => number | number[]) => ({
+      name,
+      unit,
+      ours: samples.ours.slice(1).flatMap(valuesOf),
+      peer: samples.peer.slice(1).flatMap(valuesOf),
+    });
+    const first = (side: Side) => samples[side].slice(0, 1).map(({ seconds }) => seconds);
+    return [
+      { ...changes('change-time', 's', ({ seconds }) => seconds), limit: { kind: 'ratio', atMost: 1.2 } },
+      changes('change-push-time', 's', ({ pushSeconds }) => pushSeconds),
+      {
+        ...changes('change-received', 'MB', ({ received }) => received),
+        limit: { kind: 'worst', atMost: 2 },
+      },
+      { name: 'first-time', unit: 's', ours: first('ours'), peer: first('peer') },
+      ownMetric('large-time', 's', [large.seconds]),
+      ownMetric('large-daemon-growth', 'MB', large.daemons, 100),
+      ownMetric('large-client-growth', 'MB', [large.client], 100),
+      ownMetric('large-ssh-relay-growth', 'MB', [large.relay], 100),
+      ownMetric('nodes-marked-down', 'nodes', [await markedDown(lab.host(1), since)], 0),
+    ];
+  } finally {
+    await lab.down();
+  }
+}
+
+interface Sample {
+  /** From the start of the push until the new image runs on the nodes. */
+  readonly seconds: number;
+  readonly pushSeconds: number;
+  /** The MB that arrived on each node's interface, with packet headers and all other traffic of the cluster. */
+  readonly received: number[];
+}
+
+class DeployingCluster {
+  readonly #nodes: readonly LabHost[];
+  readonly #manager: LabHost;
+  readonly #laptop: Workstation;
+  readonly #sshHost: string;
+
+  private constructor(nodes: readonly LabHost[], laptop: Workstation, sshHost: string) {
+    this.#nodes = nodes;
+    this.#manager = nodes[0]!;
+    this.#laptop = laptop;
+    this.#sshHost = sshHost;
+  }
+
+  static async start(lab: Lab): Promise<DeployingCluster> {
+    const nodes = lab.hosts.slice(0, nodeCount);
+    await limitLinks(lab.hosts);
+    const laptop = await Workstation.on(lab, lab.host(nodeCount + 1));
+    const [sshHost, { users }] = await Promise.all([
+      laptop.authorizeAt(lab.host(1)),
+      startLabRegistry(lab),
+      formCluster({ hosts: nodes }, nodeCount - 1),
+    ]);
+    copyFileSync(join(users[0]!.dockerConfig, 'config.json'), join(laptop.home, '.docker', 'config.json'));
+    writeFiles(laptop.home, { 'app/Dockerfile': dockerfile });
+    const cluster = new DeployingCluster(nodes, laptop, sshHost);
+    for (const side of ['ours', 'peer']) {
+      const flags = `--name ${side} --mode global --constraint node.hostname!=h1 --update-parallelism 0`;
+      await cluster.#shoal(
+        'service',
+        'create',
+        '--detach',
+        '--no-resolve-image',
+        ...flags.split(' '),
+        ...idle,
+      );
+      await cluster.#waitUntilRunning(side, idle[0]!);
+    }
+    return cluster;
+  }
+
+  #shoal(...words: string[]): Promise<unknown> {
+    return this.#laptop.run('.', 'shoal', '-H', this.#sshHost, ...words);
+  }
+
+  /** Returns the image's name. The build is the same for both sides, and is not measured. */
+  async build(side: Side, version: string, bytes: number): Promise<string> {
+    const name = `${side === 'peer' ? `${registryAddress}/` : ''}app:${version}`;
+    const values = [`SIDE=${side}`, `VERSION=${version}`, `BYTES=${bytes}`];
+    await this.#laptop.run(
+      'app',
+      'docker',
+      'build',
+      ...values.map((value) => `--build-arg=${value}`),
+      '-t',
+      name,
+      '.',
+    );
+    // No run has to wait for the disk because of an earlier step.
+    await this.#laptop.run('.', 'sync', '-f', '.');
+    return name;
+  }
+
+  async deploy(side: Side, name: string): Promise<Sample> {
+    const image = side === 'ours' ? `${clusterHost}/${name}` : name;
+    const login = side === 'peer' ? ['--with-registry-auth'] : [];
+    const before = await this.#receivedMegabytes();
+    const pushSeconds = await secondsOf(() =>
+      side === 'ours' ? this.#shoal('image', 'push', name) : this.#laptop.run('.', 'docker', 'push', name),
+    );
+    const updateSeconds = await secondsOf(async () => {
+      // Without --detach the command would also wait for the update's monitoring period, which would hide differences.
+      await this.#shoal('service', 'update', '--detach', ...login, '--image', image, side);
+      await this.#waitUntilRunning(side, `${image}@sha256:`);
+    });
+    await this.#waitForCopies();
+    const received = (await this.#receivedMegabytes()).map((megabytes, at) => megabytes - before[at]!);
+    return { seconds: pushSeconds + updateSeconds, pushSeconds, received };
+  }
+
+  /** The growth of each daemon, of the client, and of the `shoal` that ssh starts on the manager. The last two are relative to `image ls`. */
+  async deployLarge(): Promise<{ seconds: number; daemons: number[]; client: number; relay: number }> {
+    const name = await this.build('ours', 'large', largeBytes);
+    const hosts = [this.#laptop.host, this.#manager];
+    for (const host of hosts) {
+      writeFiles(homeOn(host), { 'peak-memory.cjs': peakRecorder });
+      installShoal(host, ['--require', join(homeOn(host), 'peak-memory.cjs')]);
+    }
+    await this.#shoal('image', 'ls');
+    const idlePeaks = await Promise.all(hosts.map(takePeakMemory));
+    const growth = watchMemory(this.#nodes);
+    const { seconds } = await this.deploy('ours', name);
+    const [client, relay] = (await Promise.all(hosts.map(takePeakMemory))).map(
+      (peak, at) => peak - idlePeaks[at]!,
+    );
+    return { seconds, daemons: growth(), client: client!, relay: relay! };
+  }
+
+  async #waitUntilRunning(service: string, image: string): Promise<void> {
+    const query = { filters: JSON.stringify({ service: [service], 'desired-state': ['running'] }) };
+    await waitClosely(`${image} to run`, boundMs, async () => {
+      const tasks = await clientOf(this.#manager).get<ListedTask[]>('/tasks', query);
+      const running = tasks.filter(
+        ({ Spec, Status }) => Status.State === 'running' && Spec.ContainerSpec.Image.startsWith(image),
+      );
+      if (running.length === nodeCount - 1) return true;
+      throw new Error(tasks.map(({ Status }) => `${Status.State} ${Status.Err ?? ''}`).join(' | '));
+    });
+  }
+
+  /** A push ends when a majority of the managers has the blobs. What the others fetch later counts as received, too. */
+  async #waitForCopies(): Promise<void> {
+    await waitClosely('all managers to have all blobs', boundMs, async () => {
+      const listed = await clientOf(this.#manager).get<ListedImage[]>('/swarm/images', { copies: 'true' });
+      return listed.every(({ Copies }) => Copies?.Complete === nodeCount - 1);
+    });
+  }
+
+  #receivedMegabytes(): Promise<number[]> {
+    const counter = '/sys/class/net/eth0/statistics/rx_bytes';
+    return Promise.all(
+      this.#nodes.map(async (host) => Number((await host.exec('cat', counter)).stdout) / 1e6),
+    );
+  }
+}
+
+/** The highest peak of the `shoal` processes on the host since the last call, once all have exited. */
+async function takePeakMemory(host: LabHost): Promise<number> {
+  const path = join(homeOn(host), 'peak-memory');
+  await waitClosely(`shoal on ${host.name} to exit`, 30_000, async () => {
+    const { stdout } = await host.exec('ps', '-eo', 'args');
+    return !stdout.includes('peak-memory.cjs') && existsSync(path);
+  });
+  const peaks = readFileSync(path, 'utf8').trim().split('\n').map(Number);
+  rmSync(path);
+  return Math.max(...peaks);
+}
