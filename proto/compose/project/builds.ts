@@ -87,6 +87,15 @@ export function buildsOf(
   });
 }
 
+/** The secrets that only builds use stay on the user's machine. */
+export function secretsToDeploy(project: Project, allServices: Services): NonNullable<Project['secrets']> {
+  const ofBuilds = Object.values(allServices).flatMap(({ build }) => build?.secrets ?? []);
+  const ofTasks = Object.values(project.services).flatMap(({ secrets }) => secrets ?? []);
+  const isDeployed = (name: string) =>
+    ofTasks.some(({ source }) => source === name) || !ofBuilds.some(({ source }) => source === name);
+  return Object.fromEntries(Object.entries(project.secrets ?? {}).filter(([name]) => isDeployed(name)));
+}
+
 export interface SourceFacts {
   /** True with `--build`, false with `--no-build`. */
   readonly buildFlag: boolean | undefined;

@@ -8,6 +8,7 @@ import { ShoalError } from '../../runtime/errors.ts';
 import { type CompiledStack, compileTree } from '../compose.ts';
 import { ProblemList, type ReadFile } from '../scope.ts';
 import { nowhere, type Tree } from '../yaml-tree.ts';
+import { secretsToDeploy } from './builds.ts';
 import { networksOf } from './networks.ts';
 import {
   clusterName,
@@ -71,7 +72,7 @@ function stackFileOf(translation: Translation): Section {
     ),
     networks: networksOf(translation),
     volumes: { ...project.volumes, ...anonymousVolumesOf(project) },
-    secrets: mapValues(project.secrets, dataOf),
+    secrets: mapValues(secretsToDeploy(project, translation.allServices), dataOf),
     configs: mapValues(project.configs, dataOf),
   };
 }

@@ -42,7 +42,10 @@ type Bytes = string | number;
 
 export interface ProjectService extends Section {
   readonly attach?: boolean;
-  readonly build?: Section & { readonly platforms?: readonly string[] };
+  readonly build?: Section & {
+    readonly platforms?: readonly string[];
+    readonly secrets?: readonly FileReference[];
+  };
   readonly command?: readonly string[] | null;
   readonly configs?: readonly FileReference[];
   readonly container_name?: string;

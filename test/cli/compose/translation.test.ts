@@ -146,6 +146,14 @@ describe('the translation of a Compose project', () => {
     assert.equal(Mounts?.[0]?.Source, 'shop_db.var-lib-db.{{.Task.Slot}}');
   });
 
+  it('keeps a secret that only a build uses out of the cluster', () => {
+    const { secrets, warnings } = compile(
+      { web: { build: { context: '.', secrets: ['npm', 'both'] }, secrets: ['both'] } },
+      { secrets: { npm: { environment: 'NPM_TOKEN' }, both: { external: true } } },
+    );
+    assert.deepEqual([secrets, warnings], [[], []]);
+  });
+
   it('refuses all that it can’t do at once, each with its place', () => {
     const services = {
       built: { image: undefined, build: '.' },
