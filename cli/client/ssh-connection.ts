@@ -4,6 +4,7 @@ import { Agent } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { text as readText } from 'node:stream/consumers';
+import { countDeadBytes } from '../../proto/runtime/dead-buffers.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 
 /** The hidden command that the other machine runs. */
@@ -94,7 +95,7 @@ export function relayStandardStreams(path: string): Promise<void> {
       process.stdin.destroy();
       resolve();
     });
-    process.stdin.pipe(socket);
+    process.stdin.on('data', ({ length }: Buffer) => countDeadBytes(length)).pipe(socket);
     socket.pipe(process.stdout);
   });
 }
