@@ -137,7 +137,14 @@ describe('resolution of images', () => {
 describe('resolution of images that the cluster keeps', () => {
   const Platform = { Architecture: 'arm64', OS: 'linux' };
   const listed = (Name: string, more: Partial<ListedImage> = {}): ListedImage => ({
-    ...{ Name, Digest: former, Reference: `shoal.internal/${Name}@${former}`, Platform, Size: 1, Volumes: [] },
+    ...{
+      Name,
+      Digest: former,
+      Reference: `shoal.internal/${Name}@${former}`,
+      Platform,
+      Size: 1,
+      Volumes: [],
+    },
     ...{ PushedAt: '2026-01-01T00:00:00Z', IsTagged: true, IsDefault: true, Services: [], History: [] },
     ...more,
   });
