@@ -19,7 +19,7 @@ export interface LabFile {
 /** By their path from `test`, without `.test.ts`. Files that are not named take `otherLabSeconds`. */
 export const labFiles: Readonly<Record<string, LabFile>> = {
   'conformance/clients/clients': { seconds: 82, feature: 'Docker’s API, by three clients' },
-  'lab/benches/tiny-benches': { seconds: 307 },
+  'lab/benches/tiny-benches': { seconds: 345 },
   'lab/comparison/comparison': { seconds: 147 },
   'lab/compose/builds': { seconds: 80 },
   'lab/compose/compose': { seconds: 84 },

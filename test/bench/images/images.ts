@@ -1,6 +1,7 @@
 /**
  * Deploys images from a host outside of the cluster, over ssh and on links of 1 Gbit/s. The peer is what users do with a
  * registry: `docker push` to Debian's docker-registry, and the same update of a service on the same cluster.
+ * A second comparison has the same change in a Compose project, with its build.
  */
 import { copyFileSync, existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -13,7 +14,7 @@ import { homeOn, installShoal, Workstation, workstationMissing } from '../../lab
 import { clientOf, formCluster } from '../../lab/cluster.ts';
 import { registryAddress, startLabRegistry } from '../../lab/images/registry.ts';
 import { type Lab, type LabHost, waitClosely } from '../../lab/lab.ts';
-import { idle } from '../../lab/requests.ts';
+import { idle, serviceOf } from '../../lab/requests.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import { labUp, type Side } from '../measured-cluster.ts';
 import { type Metric, ownMetric } from '../report.ts';
@@ -35,6 +36,18 @@ ARG BYTES VERSION
 RUN head -c $BYTES /dev/urandom >/app
 `;
 
+const constraint = 'node.hostname!=h1';
+
+function projectOf(side: Side, version: string): object {
+  const web = {
+    build: { context: '../app', args: { SIDE: side, VERSION: `project-${version}`, BYTES: changedBytes } },
+    ...(side === 'peer' && { image: `${registryAddress}/app:project` }),
+    command: idle.slice(1),
+    deploy: { mode: 'global', placement: { constraints: [constraint] }, update_config: { parallelism: 0 } },
+  };
+  return { services: { web } };
+}
+
 /** Loaded into `shoal`: when the program exits, this adds its peak of resident memory in MB to a file. */
 const peakRecorder = `process.on('exit', () => {
   require('node:fs').appendFileSync(__dirname + '/peak-memory', process.resourceUsage().maxRSS * 1024 / 1e6 + '\\n');
@@ -54,15 +67,22 @@ async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metr
     const since = String(Math.floor(Date.now() / 1000));
     const sides: Side[] = withPeer ? ['peer', 'ours'] : ['ours'];
     const samples = { ours: [] as Sample[], peer: [] as Sample[] };
-    // Run 0 also sends the base.
-    for (let run = 0; run <= (runs ?? defaultRuns); run += 1) {
-      for (const side of run % 2 === 0 ? sides : [...sides].reverse()) {
-        const sample = await cluster.deploy(side, await cluster.build(side, `v${run}`, changedBytes));
-        samples[side].push(sample);
-        const [seconds, push] = [sample.seconds, sample.pushSeconds].map((time) => time.toFixed(2));
-        const received = sample.received.map((megabytes) => megabytes.toFixed(2)).join(', ');
-        progress(`run ${run}, ${side}: ${seconds} s, of which ${push} s to push; received ${received} MB`);
-      }
+    const projectSeconds = { ours: [] as number[], peer: [] as number[] };
+    // Run 0 also sends the base. The side that begins changes with each run.
+    const turns = Array.from({ length: (runs ?? defaultRuns) + 1 }, (_, run) =>
+      (run % 2 === 0 ? sides : [...sides].reverse()).map((side) => ({ run, side })),
+    ).flat();
+    for (const { run, side } of turns) {
+      const sample = await cluster.deploy(side, await cluster.build(side, `v${run}`, changedBytes));
+      samples[side].push(sample);
+      const [seconds, push] = [sample.seconds, sample.pushSeconds].map((time) => time.toFixed(2));
+      const received = sample.received.map((megabytes) => megabytes.toFixed(2)).join(', ');
+      progress(`run ${run}, ${side}: ${seconds} s, of which ${push} s to push; received ${received} MB`);
+    }
+    for (const { run, side } of turns) {
+      const seconds = await cluster.deployProject(side, `v${run}`);
+      if (run > 0) projectSeconds[side].push(seconds);
+      progress(`run ${run} of the project, ${side}: ${seconds.toFixed(2)} s`);
     }
     progress(`deploying a layer of ${largeBytes / 1e6} MB`);
     const large = await cluster.deployLarge();
@@ -80,6 +100,7 @@ async function measure({ runs, withPeer, progress }: BenchOptions): Promise<Metr
         ...changes('change-received', 'MB', ({ received }) => received),
         limit: { kind: 'worst', atMost: 2 },
       },
+      { name: 'project-time', unit: 's', ...projectSeconds, limit: { kind: 'ratio', atMost: 1.2 } },
       { name: 'first-time', unit: 's', ours: first('ours'), peer: first('peer') },
       ownMetric('large-time', 's', [large.seconds]),
       ownMetric('large-daemon-growth', 'MB', large.daemons, 100),
@@ -126,7 +147,7 @@ class DeployingCluster {
     writeFiles(laptop.home, { 'app/Dockerfile': dockerfile });
     const cluster = new DeployingCluster(nodes, laptop, sshHost);
     for (const side of ['ours', 'peer']) {
-      const flags = `--name ${side} --mode global --constraint node.hostname!=h1 --update-parallelism 0`;
+      const flags = `--name ${side} --mode global --constraint ${constraint} --update-parallelism 0`;
       await cluster.#shoal(
         'service',
         'create',
@@ -135,7 +156,7 @@ class DeployingCluster {
         ...flags.split(' '),
         ...idle,
       );
-      await cluster.#waitUntilRunning(side, idle[0]!);
+      await cluster.#waitUntilRunning(side, (image) => image === idle[0]);
     }
     return cluster;
   }
@@ -172,11 +193,32 @@ class DeployingCluster {
     const updateSeconds = await secondsOf(async () => {
       // Without --detach the command would also wait for the update's monitoring period, which would hide differences.
       await this.#shoal('service', 'update', '--detach', ...login, '--image', image, side);
-      await this.#waitUntilRunning(side, `${image}@sha256:`);
+      await this.#waitUntilRunning(side, (running) => running.startsWith(`${image}@sha256:`));
     });
     await this.#waitForCopies();
     const received = (await this.#receivedMegabytes()).map((megabytes, at) => megabytes - before[at]!);
     return { seconds: pushSeconds + updateSeconds, pushSeconds, received };
+  }
+
+  /** The seconds from a change in the project until its new image runs on the nodes. */
+  async deployProject(side: Side, version: string): Promise<number> {
+    const service = `${side}_web`;
+    const old = await serviceOf(this.#manager, service).then(
+      ({ Spec }) => Spec.TaskTemplate.ContainerSpec.Image,
+      () => undefined,
+    );
+    writeFiles(this.#laptop.home, { [`${side}/compose.yaml`]: projectOf(side, version) });
+    await this.#laptop.run('.', 'sync', '-f', '.');
+    const flags = side === 'ours' ? ['--build'] : ['--pull', 'always', '--with-registry-auth'];
+    const startedMs = performance.now();
+    if (side === 'peer') await this.#laptop.run(side, 'docker', 'compose', 'build', '--push');
+    // The command returns some time after the tasks have started.
+    const [, endedMs] = await Promise.all([
+      this.#shoal('compose', '--project-directory', side, 'up', '-d', ...flags),
+      this.#waitUntilRunning(service, (image) => image !== old).then(() => performance.now()),
+    ]);
+    await this.#waitForCopies();
+    return (endedMs - startedMs) / 1000;
   }
 
   /** The growth of each daemon, of the client, and of the `shoal` that ssh starts on the manager. The last two are relative to `image ls`. */
@@ -197,12 +239,12 @@ class DeployingCluster {
     return { seconds, daemons: growth(), client: client!, relay: relay! };
   }
 
-  async #waitUntilRunning(service: string, image: string): Promise<void> {
+  async #waitUntilRunning(service: string, isNew: (image: string) => boolean): Promise<void> {
     const query = { filters: JSON.stringify({ service: [service], 'desired-state': ['running'] }) };
-    await waitClosely(`${image} to run`, boundMs, async () => {
+    await waitClosely(`the new tasks of ${service}`, boundMs, async () => {
       const tasks = await clientOf(this.#manager).get<ListedTask[]>('/tasks', query);
       const running = tasks.filter(
-        ({ Spec, Status }) => Status.State === 'running' && Spec.ContainerSpec.Image.startsWith(image),
+        ({ Spec, Status }) => Status.State === 'running' && isNew(Spec.ContainerSpec.Image),
       );
       if (running.length === nodeCount - 1) return true;
       throw new Error(tasks.map(({ Status }) => `${Status.State} ${Status.Err ?? ''}`).join(' | '));
