@@ -62,9 +62,10 @@ export class ClusterImages {
     if (await copies.has(name)) return undefined;
     const ended = new AbortController();
     const signal = AbortSignal.any([ended.signal, this.#stopped.signal]);
+    // Each connection has a signal of its own, because Node warns of more than ten listeners.
     const connection = () => ({ identity: identity(), clock, signal: AbortSignal.any([signal]) });
     try {
-      const found = await this.#find(image, connection());
+      const found = await this.#find(image, connection);
       if (typeof found === 'string') return found;
       // The engine would retry for a minute, and then report only that its connection was closed.
       const broken = new AbortController();
@@ -98,7 +99,7 @@ export class ClusterImages {
   /** The first manager that has all blobs comes first. A manager asks itself, so that no layer crosses the network twice. */
   async #find(
     image: string,
-    connection: ConnectionOptions,
+    connection: () => ConnectionOptions,
   ): Promise<{ content: ImageContent; addresses: string[] } | string> {
     const managers = this.#options.managers();
     const all = managers.map(({ address }) => address);
@@ -109,7 +110,7 @@ export class ClusterImages {
       all.filter((address) => address !== own),
     ]) {
       const ask = async (address: string) => ({
-        content: await askManager(address, 'content', { image }, connection),
+        content: await askManager(address, 'content', { image }, connection()),
         addresses: [address, ...all.filter((other) => other !== address)],
       });
       const found = await Promise.any(group.map(ask)).catch(({ errors }: AggregateError) => {

@@ -40,6 +40,7 @@ import {
   requireNoLog,
   requireOtherManagers,
 } from './directory/stored-state.ts';
+import { watchUnusedBlobs } from './directory/unused-blobs.ts';
 import { withPort } from './host-addresses.ts';
 import { depart, departureOf, leavesAsManager } from './leave-cluster.ts';
 import { findManagers, hasLostManagers } from './manager-discovery.ts';
@@ -112,6 +113,7 @@ export class Daemon implements ApiHost {
     mkdirSync(dataDir, { recursive: true, mode: 0o700 });
     await finishMoves(dataDir);
     removeExpired(dataDir, this.clock, this.log);
+    watchUnusedBlobs(dataDir, this.clock, this.log);
     await this.#resumeFromDisk();
   }
 

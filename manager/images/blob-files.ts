@@ -1,7 +1,9 @@
 /** The blobs on this manager's disk, each in a file that is named by its digest. A file that exists was complete and right. */
+
 import { createHash } from 'node:crypto';
 import { mkdir, open, readdir, rm, stat, statfs } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import pLimit from 'p-limit';
 import { isDigest } from '../../proto/images/cluster-images.ts';
 import type { ImageBlob } from '../../proto/objects/image.ts';
 import { countDeadBytes } from '../../proto/runtime/dead-buffers.ts';
@@ -22,6 +24,10 @@ export class BlobFiles {
   /** What the writes under way have yet to write. */
   #pendingBytes = 0;
   #writes = 0;
+  /** Node has four threads for files, and the Raft log must find one free while many nodes pull. */
+  readonly #reads = pLimit(2);
+  /** The digests that a read is checking. Reads at the same time rely on that one. */
+  readonly #checking = new Set<string>();
 
   /** `directory` is created with the first blob. */
   constructor(directory: string, measure = spaceOf) {
@@ -97,11 +103,14 @@ export class BlobFiles {
   }
 
   async *#pieces(digest: string, offset: number, size: number): AsyncGenerator<Buffer> {
-    const hash = offset === 0 ? createHash('sha256') : undefined;
     const file = await open(this.#pathOf(digest));
+    const hash = offset === 0 && !this.#checking.has(digest) ? createHash('sha256') : undefined;
+    if (hash) this.#checking.add(digest);
     try {
       for (let at = offset, isLast = false; !isLast; ) {
-        const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(pieceBytes), 0, pieceBytes, at);
+        const { buffer, bytesRead } = await this.#reads(() =>
+          file.read(Buffer.allocUnsafe(pieceBytes), 0, pieceBytes, at),
+        );
         const piece = buffer.subarray(0, bytesRead);
         countDeadBytes(pieceBytes);
         hash?.update(piece);
@@ -114,6 +123,7 @@ export class BlobFiles {
         yield piece;
       }
     } finally {
+      if (hash) this.#checking.delete(digest);
       await file.close();
     }
   }

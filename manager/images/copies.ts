@@ -27,7 +27,7 @@ export class BlobCopies {
     const { members, nodeId } = this.#local.options;
     const from = members().find((member) => member.nodeId === nodeId)?.address ?? '';
     const voters = members().filter(({ isLearner }) => !isLearner);
-    return this.#atMajority(voters, async (member) => {
+    return this.#atSome(voters, Math.floor(voters.length / 2) + 1, async (member) => {
       if (member.nodeId !== nodeId) await this.#fetchAt(member, blobs, from, signal);
     });
   }
@@ -44,7 +44,7 @@ export class BlobCopies {
 
   /**
    * For the leader: whether a manager can leave without taking blobs with it that the others lack. If not, they are
-   * copied, and a later call says yes. A manager that does not answer can't help, and is not waited for.
+   * copied, and a later call says yes. A manager that is down is not waited for; it keeps its blobs for a week.
    */
   mayLeave(nodeId: string): boolean {
     const { store, members, clock, log } = this.#local.options;
@@ -60,7 +60,7 @@ export class BlobCopies {
       (error) => {
         log.warn(
           { node: this.#nameOf(leaving), reason: messageOf(error) },
-          'this node stays a manager until the other managers have the layers of all images',
+          'this node stays a manager until another manager has the layers of all images',
         );
         end(false);
       },
@@ -71,9 +71,10 @@ export class BlobCopies {
   async #handOver(leaving: ImageMember): Promise<void> {
     const { store, members } = this.#local.options;
     const held = await this.#digestsAt(leaving);
-    const staying = members().filter(({ nodeId, isLearner }) => nodeId !== leaving.nodeId && !isLearner);
-    if (!held || staying.length === 0) return;
-    await this.#atMajority(staying, async (member) => {
+    if (!held) throw new ShoalError('unavailable', 'it has not said which layers it has');
+    const staying = members().filter(({ nodeId }) => nodeId !== leaving.nodeId);
+    // One copy is enough, because the others fetch from it. A single full disk must not prevent every demotion.
+    await this.#atSome(staying, 1, async (member) => {
       for (const image of store.list('image')) {
         const blobs = blobsOf(image).filter(({ Digest }) => held.has(Digest));
         await this.#fetchAt(member, blobs, leaving.address);
@@ -97,8 +98,14 @@ export class BlobCopies {
     );
   }
 
-  #atMajority(members: readonly ImageMember[], work: (member: ImageMember) => Promise<void>): Promise<void> {
-    const needed = Math.floor(members.length / 2) + 1;
+  /** Resolves when `work` has succeeded for `needed` of the members. */
+  #atSome(
+    members: readonly ImageMember[],
+    needed: number,
+    work: (member: ImageMember) => Promise<void>,
+  ): Promise<void> {
+    if (members.length < needed)
+      return Promise.reject(new ShoalError('unavailable', 'there is no other manager'));
     return new Promise((resolve, reject) => {
       const failures: string[] = [];
       let done = 0;

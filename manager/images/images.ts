@@ -93,7 +93,14 @@ export class LocalBlobs {
   }
 
   async upload(blob: ImageBlob, pieces: AsyncIterable<Uint8Array>, user: string): Promise<void> {
-    await this.#write(blob, pieces);
+    await this.#write(blob, pieces).catch((error) => {
+      // This push has failed, and no command could remove its earlier layers.
+      if (isShoalError(error, 'disk-full')) {
+        this.#leases.release(user);
+        this.sync();
+      }
+      throw error;
+    });
     this.#take(blob.Digest, user);
   }
 

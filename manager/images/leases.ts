@@ -30,6 +30,12 @@ export class Leases {
     return this.#leases.get(digest)?.senders.has(user) ?? false;
   }
 
+  /** Drops the leases of blobs that only `user` has sent. */
+  release(user: string): void {
+    for (const [digest, { senders }] of this.#leases)
+      if (senders.size === 1 && senders.has(user)) this.#leases.delete(digest);
+  }
+
   expire(nowMs: number): void {
     for (const [digest, { untilMs }] of this.#leases) if (untilMs <= nowMs) this.#leases.delete(digest);
   }

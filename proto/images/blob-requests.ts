@@ -1,10 +1,14 @@
 /** What agents and other managers ask of a manager about the cluster's images, on connections for bulk data. */
+
 import { type ConnectionOptions, openConnection } from '../bulk/connection.ts';
 import { piecesOf } from '../bulk/pieces.ts';
 import type { ImageBlob } from '../objects/image.ts';
 import { imageProtocol } from '../rpc/link-version.ts';
 import { messageOf, ShoalError } from '../runtime/errors.ts';
+import { withTimeout } from '../runtime/runtime.ts';
 import type { ImageContent } from './manifest.ts';
+
+const readAnswerMs = 30_000;
 
 /** `image` is the reference in a spec. A worker may ask only for the images of its tasks. */
 export interface ImageRequests {
@@ -47,7 +51,12 @@ export async function* readBlob(
   for (const address of [...addresses]) {
     try {
       const request = { kind: 'read', digest, offset, image };
-      const { socket } = await openConnection(address, imageProtocol, request, options);
+      const { socket } = await withTimeout(
+        options,
+        readAnswerMs,
+        `the manager at ${address} does not answer`,
+        (signal) => openConnection(address, imageProtocol, request, { ...options, signal }),
+      );
       try {
         for await (const piece of piecesOf(socket, options.clock)) {
           offset += piece.length;

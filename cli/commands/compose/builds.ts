@@ -133,7 +133,11 @@ async function planDeliveries(
   const asksEngine = !flags.dryRun || platformsOfNodes(nodes).length > 1;
   const [native] = await Promise.all([
     asksEngine ? enginePlatform().then(platformName) : undefined,
-    context.client().get('/swarm/images').catch(explainOldManager),
+    // Only the first step of a push is refused while some managers have an earlier release.
+    (flags.dryRun
+      ? context.client().get('/swarm/images')
+      : context.client().post('/swarm/images/missing', { Digests: [] })
+    ).catch(explainOldManager),
   ]);
   if (nodes.length === 0) {
     throw new ShoalError(

@@ -32,6 +32,8 @@ export interface PreparedStack {
   /** The services that are deployed, and those of them whose logs are shown, by their names in the project. */
   readonly selected: readonly string[];
   readonly attached: readonly string[];
+  /** The selected services, with their mounts as the project has them. */
+  readonly services: Project['services'];
   /** Whether a tag that is deployed already is to be resolved again. */
   readonly pulls: boolean;
   readonly prune: boolean;
@@ -101,6 +103,7 @@ export async function prepareStack(
     compiled: { ...compiled, services },
     before,
     selected,
+    services: chosen.services,
     attached: selected.filter((name) => isNamed(name) && project.services[name]?.attach !== false),
     pulls: pulled.size > 0,
     prune: orphans.length > 0,

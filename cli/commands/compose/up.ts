@@ -101,14 +101,10 @@ async function up(
   if (flags.waitTimeout !== undefined && !(isDetached && /^\d+$/.test(flags.waitTimeout))) {
     throw new UsageError('--wait-timeout takes a number of seconds, and needs --wait or -d');
   }
-  const { compiled, before, selected, attached, pulls, prune, hasNewImages } = await prepareStack(
-    context,
-    projectFlags,
-    services,
-    flags,
-  );
+  const prepared = await prepareStack(context, projectFlags, services, flags);
+  const { compiled, before, selected, attached, pulls, prune, hasNewImages } = prepared;
   const resolveImage = !flags.resolveImage ? 'never' : pulls ? 'always' : 'changed';
-  const complete = imageVolumeStep(context, before, selected, flags);
+  const complete = imageVolumeStep(context, before, prepared.services, flags);
   const request = { ...flags, prune, resolveImage, complete } as const;
   if (flags.dryRun) printExited(before, selected);
   if (flags.dryRun)

@@ -4,7 +4,6 @@
  */
 
 import { closeSync, existsSync, openSync, readdirSync, readSync, rmSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { managersFile, refuseNewerTaskStore, storedManagers } from '../../../agent/tasks/task-store.ts';
 import { openDisk } from '../../../manager/raft/log/file-disk.ts';
@@ -52,11 +51,6 @@ export function holdsLog(dataDir: string): boolean {
 /** A node that is not a manager must not keep the cluster's state, which includes its keys. */
 export function removeLog(dataDir: string): void {
   rmSync(directoriesOf(dataDir).raft, { recursive: true, force: true });
-}
-
-/** A worker serves no images. */
-export function removeBlobs(dataDir: string): Promise<void> {
-  return rm(directoriesOf(dataDir).blobs, { recursive: true, force: true });
 }
 
 /** host:port of the other managers that the node, itself the manager `nodeId`, last knew. */

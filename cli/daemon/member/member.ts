@@ -9,7 +9,7 @@ import type { ManagerServer } from '../../../manager/server.ts';
 import type { SessionMessage__Output as SessionMessage } from '../../../proto/generated/docker/swarmkit/v1/SessionMessage.ts';
 import { messageOf, type ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay, within } from '../../../proto/runtime/runtime.ts';
-import { removeBlobs, removeLog } from '../directory/stored-state.ts';
+import { removeLog } from '../directory/stored-state.ts';
 import { agentNetwork } from '../network-capabilities.ts';
 import { removeStaleContainers } from '../stale-containers.ts';
 import { type LocalNode, startManager, stopManager } from './local-manager.ts';
@@ -141,9 +141,8 @@ export class Member {
     }
     if (manager) return false;
     removeLog(this.#node.dataDir);
-    await (role === 'manager' ? this.#joinManagers() : removeBlobs(this.#node.dataDir));
-    // A promotion may have arrived while the blobs were removed.
-    return this.#node.held().certificate.role === 'manager' || role === 'manager';
+    if (role === 'manager') await this.#joinManagers();
+    return role === 'manager';
   }
 
   async #joinManagers(): Promise<void> {

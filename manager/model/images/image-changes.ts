@@ -44,12 +44,12 @@ export function readImageConfig(text: string): Pick<Image, 'Platform' | 'Volumes
   };
 }
 
-/** Stores `pushed`, or renews its stack's record of the same image. A tagged push takes the tag from other records. */
+/** Stores `pushed`, or renews its stack's record of the same image. A tagged push takes the tag from that stack's other records. */
 export function pushChanges(view: View, pushed: Image): { image: Image; changes: Change[] } {
-  const named = view.find('image', 'name', pushed.Spec.Name);
-  const same = named.find(
-    (one) => one.Digest === pushed.Digest && stackByLabel(one) === stackByLabel(pushed),
-  );
+  const named = view
+    .find('image', 'name', pushed.Spec.Name)
+    .filter((one) => stackByLabel(one) === stackByLabel(pushed));
+  const same = named.find(({ Digest }) => Digest === pushed.Digest);
   const untagged = named.filter((one) => pushed.IsTagged && one.IsTagged && one !== same).map(untag);
   if (!same)
     return { image: pushed, changes: [...untagged, { op: 'create', kind: 'image', object: pushed }] };
@@ -64,17 +64,21 @@ export function pushChanges(view: View, pushed: Image): { image: Image; changes:
   return { image, changes: [...untagged, { op: 'update', kind: 'image', object: image }] };
 }
 
-/** Removes `images`, or only their tags where a rollback needs them. Throws 'conflict' when a service runs one. */
+/**
+ * Removes `images`, or only their tags where a rollback needs them. Throws 'conflict' when a service runs one.
+ * The answer and the error name only the services in `visible`.
+ */
 export function removalChanges(
   view: View,
   images: readonly Image[],
+  visible: View,
 ): { answer: ImageRemoval; changes: Change[] } {
   const uses = images.map((image) => ({ image, ...usersOfImage(view, image) }));
   const running = uses.find(({ Services }) => Services.length > 0);
   if (running) {
     throw new ShoalError(
       'conflict',
-      `image ${running.image.Spec.Name} is used by ${running.Services.join(', ')}: remove these services, or give them another image`,
+      `image ${running.image.Spec.Name} is used by ${usersOfImage(visible, running.image).Services.join(', ') || 'services of other stacks'}: remove these services, or give them another image`,
     );
   }
   const kept = uses.filter(({ History }) => History.length > 0);
@@ -82,7 +86,10 @@ export function removalChanges(
   return {
     answer: {
       Removed: removed.map(referenceOf),
-      Kept: kept.map(({ image, History }) => ({ Reference: referenceOf(image), History })),
+      Kept: kept.map(({ image }) => ({
+        Reference: referenceOf(image),
+        History: usersOfImage(visible, image).History,
+      })),
     },
     changes: [...removed.map(remove), ...kept.flatMap(({ image }) => (image.IsTagged ? untag(image) : []))],
   };

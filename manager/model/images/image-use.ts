@@ -1,4 +1,5 @@
 /** Which images the cluster keeps for a name or a spec, and who uses them. */
+
 import {
   clusterHost,
   clusterNameOf,
@@ -9,6 +10,7 @@ import {
 import { pushAgain } from '../../../proto/images/manifest.ts';
 import type { Image, ServiceRevision, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { stackByLabel } from '../kinds/kind.ts';
 import type { View } from '../view.ts';
 
 export function referenceOf({ Spec, Digest }: Image): string {
@@ -21,10 +23,12 @@ export function imagesFor(view: View, image: string): Image[] {
   return reference === undefined ? [] : view.find('image', 'reference', reference);
 }
 
-/** The image that a name stands for. Two pushes at the same time may both have set the tag; the later one counts. */
-export function taggedImage(view: View, name: string): Image | undefined {
+/** The images that a name stands for, the newest first: one for each stack. Of two pushes at once, the later one counts. */
+export function taggedImages(view: View, name: string): Image[] {
   const tagged = view.find('image', 'name', name).filter(({ IsTagged }) => IsTagged);
-  return tagged.sort((a, b) => b.Version.Index - a.Version.Index)[0];
+  return tagged
+    .sort((a, b) => b.Version.Index - a.Version.Index)
+    .filter((image, at) => tagged.findIndex((one) => stackByLabel(one) === stackByLabel(image)) === at);
 }
 
 export function revisionsWith(view: View, image: Image): ServiceRevision[] {
@@ -55,7 +59,7 @@ export function requireStoredImage(view: View, spec: ServiceSpec): void {
   const name = clusterNameOf(image) ?? image;
   throw new ShoalError(
     'invalid-argument',
-    !image.includes('@') && taggedImage(view, name)
+    !image.includes('@') && taggedImages(view, name).length > 0
       ? `image ${image} needs its digest: deploy without turning off the resolution of images, or write the digest that \`shoal image ls\` shows`
       : `image ${image} is not one that the cluster keeps under ${clusterHost}: ${pushAgain(name)}`,
   );

@@ -6,11 +6,22 @@ import { fullImageName } from '../../images/references.ts';
 import { imageOf, isPinnedFrom, withoutDigest } from '../../images/resolution.ts';
 import { type Mount, type ServiceSpec, stackLabel } from '../../objects/objects.ts';
 import type { ImageAnswer } from '../../volumes/image-volumes.ts';
-import { anonymousVolumePrefix, hashOf, projectServiceLabel } from './project.ts';
+import { anonymousVolumePrefix, hashOf, isAnonymousVolumeOf, projectServiceLabel } from './project.ts';
 
 export interface ServiceChange {
   readonly spec: ServiceSpec;
-  readonly deployed?: { readonly spec: ServiceSpec; readonly isRunning: boolean } | undefined;
+  /** `declared`: the volumes of its image, if they are known. */
+  readonly deployed?:
+    | {
+        readonly spec: ServiceSpec;
+        readonly isRunning: boolean;
+        readonly declared?: readonly string[] | undefined;
+      }
+    | undefined;
+  /** Where the project mounts something. A directory that travels as files is no mount of the spec. */
+  readonly targets?: readonly string[];
+  /** The names of the cluster's volumes. */
+  readonly volumes?: readonly string[];
 }
 
 /** A manager keeps the digest of a service whose image arrives with the same tag and without one. */
@@ -45,25 +56,31 @@ export function withImageVolumes(
     [prefixOf(Target), prefixOf(withHash(Target))].some((prefix) => Source === prefix + slot),
   );
   const mounts = [...mountsOf(spec)];
+  const isGlobal = spec.Mode.Global !== undefined;
   const notes = answer.Volumes || keepsContainers(change) ? [] : [unknownNote(name, change, answer)];
   const refusals: string[] = [];
+  const covered = [...fileTargetsOf(spec), ...(change.targets ?? []).map(cleanPath)];
+  const hadVolume = (path: string) => deployed?.declared?.map(cleanPath).includes(path) ?? true;
   for (const path of (answer.Volumes ?? earlier.map(({ Target }) => Target)).map(cleanPath).sort()) {
     const isThere = ({ Target }: Mount) => cleanPath(Target) === path;
-    if (mounts.some(isThere) || fileTargetsOf(spec).includes(path)) continue;
+    if (mounts.some(isThere) || covered.includes(path)) continue;
     const kept = earlier.find(isThere);
     // /a/b and /a-b would have the same name.
     const isTaken = [...mounts, ...earlier].some(({ Source }) => Source === prefixOf(path) + slot);
     const prefix = prefixOf(isTaken ? withHash(path) : path);
     if (kept) mounts.push(kept);
-    else if (runsUnforced(change) && !before.some(isThere)) refusals.push(unnamedData(name, path, prefix));
+    else if (runsUnforced(change) && !before.some(isThere) && hadVolume(path))
+      refusals.push(unnamedData(name, path, `${prefix}${isGlobal ? 'NODE_ID' : 1}`));
     else {
       const VolumeOptions = { Labels: { [stackLabel]: spec.Labels[stackLabel] ?? '' } };
       mounts.push({ Type: 'volume', Source: prefix + slot, Target: path, VolumeOptions });
       notes.push(
-        `${name}: ${path} is a volume of its image, and becomes volume ${prefix}N for replica N, which stays on its node`,
+        `${name}: ${path} is a volume of its image, and becomes volume ${prefix}${isGlobal ? 'NODE_ID on each node' : 'N for replica N, which stays on its node'}`,
       );
     }
   }
+  if (answer.Problem !== undefined && !keepsContainers(change))
+    refusals.push(...unmountedData(name, change, mounts, answer.Problem));
   if (mounts.length === mountsOf(spec).length) return { spec, notes, refusals };
   const ContainerSpec = { ...spec.TaskTemplate.ContainerSpec, Mounts: mounts };
   return { spec: { ...spec, TaskTemplate: { ...spec.TaskTemplate, ContainerSpec } }, notes, refusals };
@@ -97,7 +114,25 @@ function unknownNote(name: string, change: ServiceChange, { Problem }: ImageAnsw
   return `${name}: the volumes that ${image} declares are not known (${Problem}). Such a volume starts empty in each new container: list its path under the service's volumes`;
 }
 
+/** After `down`, only the volumes' names show that the image declared them, and they don't show the exact path. */
+function unmountedData(
+  name: string,
+  change: ServiceChange,
+  mounts: readonly Mount[],
+  problem: string,
+): string[] {
+  const left = (change.volumes ?? []).filter(
+    (volume) =>
+      isAnonymousVolumeOf(change.spec.Labels[stackLabel] ?? '', name, volume) &&
+      !mounts.some(({ Source }) => Source === volume.replace(/[^.]+$/, slot)),
+  );
+  if (left.length === 0) return [];
+  return [
+    `${name}: it would start without its data in ${left.join(', ')}, because the volumes that ${withoutDigest(imageToRun(change))} declares are not known (${problem}). Try again, list the path under the service's volumes, or remove the data with \`shoal volume rm\``,
+  ];
+}
+
 /** A new mount would replace the running container, and the data in its unnamed volume would be lost at once. */
-function unnamedData(name: string, path: string, prefix: string): string {
-  return `${name}: ${path} is a volume of its image, but the running containers have no named volume there, so their successors would start without that data. To keep it, stop writing to it, and run \`shoal compose exec -T ${name} tar -C ${path} -cf - . | shoal volume import ${prefix}1 -\`. Then, or to start without the data, run \`shoal compose up -d --force-recreate ${name}\``;
+function unnamedData(name: string, path: string, volume: string): string {
+  return `${name}: ${path} is a volume of its image, but the running containers have no named volume there, so their successors would start without that data. To keep it, stop writing to it, and run \`shoal compose exec -T ${name} tar -C ${path} -cf - . | shoal volume import ${volume} -\`. Then, or to start without the data, run \`shoal compose up -d --force-recreate ${name}\``;
 }

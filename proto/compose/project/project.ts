@@ -160,15 +160,15 @@ export function serviceName(stackName: string, name: string): string {
 }
 
 /**
- * The name in the cluster of the volume for a mount without a source. Each replica adds its number to it. The parts
- * contain no dots, so the name alone says which service the volume belongs to.
+ * The name in the cluster of the volume for a mount without a source. Each replica adds its number to it, and a
+ * global service its node's id. The parts contain no dots, so the name alone says which service the volume belongs to.
  */
 export function anonymousVolumePrefix(stackName: string, service: string, { target }: ProjectMount): string {
   return `${serviceName(stackName, service)}.${clusterName(target)}.`;
 }
 
 export function isAnonymousVolumeOf(stackName: string, service: string, volume: string): boolean {
-  return /^([\w-]+)\.[\w-]+\.\d+$/.exec(volume)?.[1] === serviceName(stackName, service);
+  return /^([\w-]+)\.[\w-]+\.(?:\d+|[0-9a-z]{25})$/.exec(volume)?.[1] === serviceName(stackName, service);
 }
 
 export function isAnonymous({ type, source }: ProjectMount): boolean {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { withImageVolumes } from '../../../proto/compose/project/image-volumes.ts';
-import { projectServiceLabel } from '../../../proto/compose/project/project.ts';
+import { isAnonymousVolumeOf, projectServiceLabel } from '../../../proto/compose/project/project.ts';
 import { type Mount, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
 
 function specOf(Image: string, Mounts: Mount[] = [], ForceUpdate = 0): ServiceSpec {
@@ -39,6 +39,33 @@ describe('compose: volumes that an image declares', () => {
       notes: [],
       refusals: [],
     });
+  });
+
+  it('refuses to start beside a volume of an earlier deploy when the image is not known', () => {
+    const change = { spec: specOf('db'), volumes: ['shop_db.data.1', 'shop_web.data.1'] };
+    const unknown = { Problem: 'HTTP 429' };
+    assert.match(
+      withImageVolumes(change, unknown).refusals.join(),
+      /without its data in shop_db\.data\.1, because/,
+    );
+    const listed = specOf('db', [{ Type: 'volume', Source: data, Target: '/data' }]);
+    assert.deepEqual(withImageVolumes({ ...change, spec: listed }, unknown).refusals, []);
+  });
+
+  it("adds no volume where a project's directory travels as files", () => {
+    assert.deepEqual(sourcesOf(withImageVolumes({ spec: specOf('db'), targets: ['/data/'] }, declared)), []);
+  });
+
+  it('adds a volume that only the new image declares to a running service', () => {
+    const deployed = { spec: specOf('db:1'), isRunning: true, declared: [] };
+    assert.deepEqual(sourcesOf(withImageVolumes({ spec: specOf('db:2'), deployed }, declared)), [data]);
+  });
+
+  it('names the volumes of a global service after its nodes', () => {
+    const spec = { ...specOf('db'), Mode: { Global: {} } };
+    const { refusals } = withImageVolumes({ spec, deployed: { spec, isRunning: true } }, declared);
+    assert.match(refusals.join(), /import shop_db\.data\.NODE_ID /);
+    assert.ok(isAnonymousVolumeOf('shop', 'db', `shop_db.data.${'a1b2c'.repeat(5)}`));
   });
 
   it('refuses to replace a running container that has data in a volume without a name, unless that is forced', () => {

@@ -6,9 +6,9 @@ import {
   type ServiceChange,
   withImageVolumes,
 } from '../../../../proto/compose/project/image-volumes.ts';
-import { serviceName } from '../../../../proto/compose/project/project.ts';
+import { type Project, serviceName } from '../../../../proto/compose/project/project.ts';
 import { clusterDigestOf, isClusterImage } from '../../../../proto/images/cluster-images.ts';
-import { withoutDigest } from '../../../../proto/images/resolution.ts';
+import { imageOf, withoutDigest } from '../../../../proto/images/resolution.ts';
 import type { ServiceSpec } from '../../../../proto/objects/objects.ts';
 import { isShoalError, ShoalError } from '../../../../proto/runtime/errors.ts';
 import type { ImageAnswer, ImageQuestion } from '../../../../proto/volumes/image-volumes.ts';
@@ -17,28 +17,52 @@ import type { Context } from '../../../client/command-context.ts';
 import { printNote } from '../../../output/output.ts';
 import { printWarnings } from '../../service/service-edit.ts';
 import type { CompleteSpecs } from '../../stack/deploy.ts';
-import { explainOlderDaemon } from '../../volume/volume-requests.ts';
+import { explainOlderDaemon, getVolumes } from '../../volume/volume-requests.ts';
 import { isRunning, type StackState } from '../stack-state.ts';
 
-/** `selected`: the services that are deployed, by their names in the project. */
+/** `services`: those that are deployed, as the project has them. */
 export function imageVolumeStep(
   context: Context,
   before: StackState,
-  selected: readonly string[],
+  services: Project['services'],
   { dryRun, recreate }: { readonly dryRun?: boolean; readonly recreate: boolean },
 ): CompleteSpecs {
-  const names = new Set(selected.map((name) => serviceName(before.name, name)));
+  const targets = new Map(
+    Object.entries(services).map(([name, { volumes = [] }]) => [
+      serviceName(before.name, name),
+      volumes.map(({ target }) => target),
+    ]),
+  );
   const changeOf = (spec: ServiceSpec): ServiceChange => {
     const state = before.services.find(({ service }) => service.Spec.Name === spec.Name);
-    return { spec, deployed: state && { spec: state.service.Spec, isRunning: state.tasks.some(isRunning) } };
+    return {
+      spec,
+      targets: targets.get(spec.Name) ?? [],
+      deployed: state && { spec: state.service.Spec, isRunning: state.tasks.some(isRunning) },
+    };
   };
   return async (specs, credentials) => {
     const changes = specs
-      .filter(({ Name }) => names.has(Name))
+      .filter(({ Name }) => targets.has(Name))
       .map(changeOf)
       .filter(({ deployed }) => recreate || !deployed);
-    const answers = await answersOf(context.client(), changes, credentials, !dryRun);
-    const results = changes.map((change) => withImageVolumes(change, answers.get(imageToRun(change)) ?? {}));
+    const client = context.client();
+    const answers = await answersOf(client, changes, credentials, !dryRun);
+    const decide = (change: ServiceChange) => withImageVolumes(change, answers.get(imageToRun(change)) ?? {});
+    const hasProblem = [...answers.values()].some(({ Problem }) => Problem !== undefined);
+    const volumes = hasProblem ? ((await unlessOlder(getVolumes(client))) ?? []).map(({ Name }) => Name) : [];
+    // Running containers have data only where their own image declares a volume.
+    const running = changes.flatMap((one) =>
+      one.deployed && decide(one).refusals.length > 0 ? { spec: one.deployed.spec } : [],
+    );
+    const earlier = await answersOf(client, running, {}, false);
+    const results = changes.map(({ deployed, ...change }) =>
+      decide({
+        ...change,
+        volumes,
+        deployed: deployed && { ...deployed, declared: earlier.get(imageOf(deployed.spec))?.Volumes },
+      }),
+    );
     const refusals = results.flatMap((one) => one.refusals);
     if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));
     printWarnings(results.flatMap(({ notes }) => notes));

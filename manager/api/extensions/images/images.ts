@@ -1,4 +1,5 @@
 /** /swarm/images: the images that the cluster keeps. In: the requests of proto/api/images.ts. Out: their responses. */
+
 import { type Request, Router } from 'express';
 import { z } from 'zod';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
@@ -10,12 +11,13 @@ import type { Image } from '../../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { hasStack } from '../../../model/access/ownership.ts';
 import { removalChanges } from '../../../model/images/image-changes.ts';
-import { imagesFor, referenceOf, taggedImage, usersOfImage } from '../../../model/images/image-use.ts';
+import { imagesFor, referenceOf, taggedImages, usersOfImage } from '../../../model/images/image-use.ts';
 import { stackByLabel } from '../../../model/kinds/kind.ts';
 import type { View } from '../../../model/view.ts';
 import type { ApiHost } from '../../api-host.ts';
 import { commit, jsonBody, managedCluster, query, scopeOf, strictFlag } from '../../http/request.ts';
 import { check } from '../../validation/fields.ts';
+import { visibleStore } from '../volumes/volume-lookup.ts';
 import { missingBlobs, storeImage } from './push.ts';
 
 const digest = z.string().refine(isDigest, 'write sha256: and 64 hex digits');
@@ -46,8 +48,11 @@ export function imageRoutes(host: ApiHost): Router {
   });
   routes.post('/swarm/images', async (request, response) => {
     const push = check<ImagePush>(pushSchema, jsonBody(request), 'the request');
-    const { view, image } = await storeImage(host, request, response, { ...push, Name: nameIn(push.Name) });
-    response.json(listed(view, scopeOf(request).caller, image));
+    const { cluster, image } = await storeImage(host, request, response, {
+      ...push,
+      Name: nameIn(push.Name),
+    });
+    response.json(listed(visibleStore(cluster, request), scopeOf(request).caller, image));
   });
   routes.delete('/swarm/images', async (request, response) => {
     response.json(await retryOnConflict(() => remove(host, request)));
@@ -56,7 +61,8 @@ export function imageRoutes(host: ApiHost): Router {
     const { store } = await managedCluster(host, request);
     const given = `${clusterHost}/${(request.params.name as string[]).join('/')}`;
     const name = nameIn(given);
-    const image = given.includes('@') ? imagesFor(store, given)[0] : taggedImage(store, name);
+    const images = given.includes('@') ? imagesFor(store, given) : taggedImages(store, name);
+    const image = images.find((one) => isTrusted(scopeOf(request).caller, one)) ?? images[0];
     if (!image) throw new ShoalError('not-found', `the cluster keeps no image ${name}: ${pushAgain(name)}`);
     response.json({
       Descriptor: { mediaType: manifestType, digest: image.Digest, size: manifestOf(image).length },
@@ -75,10 +81,15 @@ function nameIn(text: string): string {
   );
 }
 
+/** Whether an admin or the caller has pushed it. */
+function isTrusted({ Role, Name }: Caller, { PushedBy }: Image): boolean {
+  return PushedBy === '' || (Role !== 'admin' && PushedBy === Name);
+}
+
 function listed(view: View, caller: Caller, image: Image): ListedImage {
-  const { Spec, Digest, Platform, Volumes, PushedAt, PushedBy } = image;
+  const { Spec, Digest, Platform, Volumes, PushedAt } = image;
   const Stack = stackByLabel(image);
-  const IsTagged = taggedImage(view, Spec.Name)?.ID === image.ID;
+  const IsTagged = taggedImages(view, Spec.Name).some(({ ID }) => ID === image.ID);
   return {
     Name: Spec.Name,
     Digest,
@@ -89,7 +100,7 @@ function listed(view: View, caller: Caller, image: Image): ListedImage {
     Size: blobsOf(image).reduce((sum, { Size }) => sum + Size, 0),
     PushedAt,
     IsTagged,
-    IsDefault: IsTagged && (PushedBy === '' || (caller.Role !== 'admin' && PushedBy === caller.Name)),
+    IsDefault: IsTagged && isTrusted(caller, image),
     ...usersOfImage(view, image),
   };
 }
@@ -108,7 +119,7 @@ async function remove(host: ApiHost, request: Request) {
       'not-found',
       `the cluster keeps no image ${given}: \`shoal image ls\` lists its images`,
     );
-  const { answer, changes } = removalChanges(cluster.store, images);
+  const { answer, changes } = removalChanges(cluster.store, images, visibleStore(cluster, request));
   if (changes.length > 0) await commit(cluster, changes);
   return answer;
 }

@@ -23,7 +23,6 @@ import { newMeta } from '../../../model/change.ts';
 import { canStore } from '../../../model/feature-version.ts';
 import { pushChanges, readImageConfig } from '../../../model/images/image-changes.ts';
 import { stackByLabel } from '../../../model/kinds/kind.ts';
-import type { View } from '../../../model/view.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import {
   commit,
@@ -78,7 +77,7 @@ export async function storeImage(
   request: Request,
   response: ServerResponse,
   push: ImagePush,
-): Promise<{ view: View; image: Image }> {
+): Promise<{ cluster: ManagedCluster; image: Image }> {
   const cluster = await clusterForPush(host, request);
   const { caller } = scopeOf(request);
   const Spec = { Name: push.Name, Labels: labelsOf(push, caller) };
@@ -100,7 +99,7 @@ export async function storeImage(
     await cluster.readBarrier();
     const { image, changes } = pushChanges(cluster.store, pushed);
     await commit(cluster, changes);
-    return { view: cluster.store, image };
+    return { cluster, image };
   });
 }
 
