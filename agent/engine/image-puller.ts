@@ -17,6 +17,7 @@ import {
   fallbackWarning,
   isOnlyLocal,
   isRateLimit,
+  missingImageError,
   type PresentImage,
   type PullFailure,
   rateLimitError,
@@ -129,7 +130,7 @@ export class ImagePuller {
     if (present) return this.#fallBack(present, failure);
     const message = isRateLimit(reason)
       ? rateLimitError(failure, this.#waitMs(account))
-      : `No such image: ${reference} (${reason})`;
+      : missingImageError(failure);
     throw new ShoalError('not-found', message);
   }
 

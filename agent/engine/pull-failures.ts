@@ -47,6 +47,15 @@ export function fallbackWarning({ reference, reason }: PullFailure): string {
   return `using the node's copy of ${reference}, which may be outdated, because the pull failed: ${why}`;
 }
 
+/** For a task without an image. A name without a registry's host and a digest may be that of a local build. */
+export function missingImageError({ reference, reason }: PullFailure): string {
+  const mayBeLocal = registryOf(reference) === dockerHub && !reference.includes('@');
+  const remedy = mayBeLocal
+    ? `. If only your Docker has it, run \`shoal image push ${reference}\` and deploy again with shoal`
+    : '';
+  return `No such image: ${reference} (${reason})${remedy}`;
+}
+
 /** For a task without an image. `waitMs`: the time until the node sends the registry its next request. */
 export function rateLimitError({ reference, hasCredentials, reason }: PullFailure, waitMs: number): string {
   const remedy = hasCredentials

@@ -20,7 +20,7 @@ import { type Context, collect, filterQuery, forEach, listOptions } from '../cli
 import { parseChoice, parseLabels } from '../flags/value-parsers.ts';
 import { dockerNode } from '../output/docker-summary.ts';
 import { type InspectFlags, inspect, inspectOptions, labelLines } from '../output/inspect.ts';
-import { type Column, type ListOptions, print, printList } from '../output/output.ts';
+import { type Column, type ListOptions, print, printList, printNote } from '../output/output.ts';
 import { listTasks, type TaskListFlags, taskListOptions } from '../output/task-table.ts';
 import { binarySize, capital, naturalOrder } from '../output/value-text.ts';
 import { UsageError } from '../usage-error.ts';
@@ -338,9 +338,19 @@ function addRoles(node: Command, context: Context): void {
         const changed = await changeNode(context, name, (spec) => ({ ...spec, Role: role }));
         const noun = changed && role === 'worker' ? 'Manager' : 'Node';
         print(`${noun} ${name} ${changed ? done : already}`);
+        if (noun === 'Manager') await noteLayers(context, name);
       });
     });
   }
+}
+
+async function noteLayers(context: Context, name: string): Promise<void> {
+  // Older managers keep no images, and the demoted one may have stopped answering.
+  const images = await context
+    .client()
+    .get<unknown[]>('/swarm/images')
+    .catch(() => []);
+  if (images.length > 0) printNote(`${name} stays a manager until another one has the layers of all images.`);
 }
 
 async function replaceManager(context: Context, names: readonly string[], manager: string): Promise<void> {

@@ -5,14 +5,17 @@ import { type Finding, someOf } from './finding.ts';
 
 /** Images that only a rollback needs are left out, because nobody can build them again. */
 export function imageFindings(images: readonly ListedImage[]): Finding[] {
-  return images.flatMap(({ Name, Copies, Services, IsTagged }) => {
+  return images.flatMap(({ Name, Digest, Copies, Services, IsTagged }) => {
     if (!Copies || (Services.length === 0 && !IsTagged)) return [];
     const { Complete, Incomplete, Unknown } = Copies;
-    const where = `image ${Name}`;
+    const where = `image ${Name} (${Digest.slice(7, 19)})`;
     if (Complete === 0) {
       const consequence = Services.length > 0 ? `, so ${someOf(Services)} can't start on other nodes` : '';
       const what = `no manager ${Unknown > 0 ? 'that answers ' : ''}has all its layers${consequence}`;
-      return [{ where, what, remedy: pushAgain(Name) }];
+      const update = `if the image has changed since, also run \`shoal service update --image ${Name} ${Services[0]}\``;
+      return [
+        { where, what, remedy: [pushAgain(Name), ...(Services.length > 0 ? [update] : [])].join('\n') },
+      ];
     }
     if (Complete > 1 || Incomplete === 0) return [];
     const remedy =

@@ -61,15 +61,17 @@ export function serviceProgress(
   );
   const keys = isGlobal ? eligibleNodes(service, nodes, newest) : slotNumbers(service, newest);
   const names = new Map<string, string>(nodes.map((node) => [node.ID, node.Description.Hostname]));
+  const down = nodes.filter(({ Status }) => Status.State === 'down');
   const slots = keys.map((key): SlotProgress => {
     const task = newest.get(key);
-    const isDone = task !== undefined && isDoneSlot(service, task);
+    const lost = lostReason(task, down);
+    const isDone = task !== undefined && lost === undefined && isDoneSlot(service, task);
     const sources = [isStarting(task) ? failures.get(key) : undefined, task, history.get(key)];
     return {
       name: isGlobal ? (names.get(key) ?? key) : `${ReplicatedJob ? Number(key) + 1 : key}/${keys.length}`,
       task,
       isDone,
-      problem: isDone ? undefined : sources.map((one) => one && errorOf(one)).find(Boolean),
+      problem: isDone ? undefined : (lost ?? sources.map((one) => one && errorOf(one)).find(Boolean)),
     };
   });
   return {
@@ -81,6 +83,13 @@ export function serviceProgress(
     isJob: service.JobStatus !== undefined,
     rollback: rollbackOf(service),
   };
+}
+
+/** A task keeps its last state while its node is down. Undefined when that node is up, or the task has ended. */
+export function lostReason(task: ListedTask | undefined, nodes: readonly ClusterNode[]): string | undefined {
+  const node =
+    task && !isTerminal(task.Status.State) ? nodes.find(({ ID }) => ID === task.NodeID) : undefined;
+  return node?.Status.State === 'down' ? `node ${node.Description.Hostname || node.ID} is down` : undefined;
 }
 
 /** Why a service whose tasks all run can't be reached, from its nodes' problems; undefined when they report none. */

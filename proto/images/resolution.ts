@@ -172,6 +172,8 @@ async function answerOf(image: string, lookUp: LookUp): Promise<Answer> {
   } catch (error) {
     // A simulated engine has no registry, and an image with a digest is the same on all nodes anyway.
     if (isShoalError(error, 'not-supported') || image.includes('@')) return {};
+    // The manager refuses the deploy, and says why.
+    if (isClusterImage(image)) return {};
     return { reason: messageOf(error).replace(/\s+/g, ' ').trim() };
   }
 }

@@ -232,7 +232,7 @@ export class TaskNetworks {
       if (await this.#engine.removeNetwork(name)) continue;
       throw new ShoalError(
         'conflict',
-        `the engine's network ${name} is left over from a previous cluster and containers still use it: remove them`,
+        `the engine's network ${name} is left over from a previous cluster and containers still use it: remove them (\`docker ps -a --filter network=${name}\` on this node lists them)`,
       );
     }
     const unsuitable = networkWithoutGatewayMode(request, existing);

@@ -44,4 +44,9 @@ export function addComposeCommands(program: Command, context: Context): void {
   addLogs(compose, context);
   addExec(compose, context);
   addHints(compose, composeVerbs, (verb) => `"docker compose ${verb}" is for this machine's engine`);
+  addHints(
+    compose,
+    { rollback: '"shoal stack rollback --to NUMBER PROJECT" returns to an earlier deploy' },
+    () => '"shoal stack history PROJECT" lists the numbers',
+  );
 }

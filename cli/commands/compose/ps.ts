@@ -3,6 +3,7 @@
 import type { Command } from 'commander';
 import { addressedPorts } from '../../../proto/networks/port-addresses.ts';
 import { type Context, collect, listOptions, splitFilter } from '../../client/command-context.ts';
+import { lostReason } from '../../output/convergence.ts';
 import { type Column, type ListOptions, printLines, printList } from '../../output/output.ts';
 import { portText } from '../../output/task-table.ts';
 import { ago, capital, cut, shortImageName } from '../../output/value-text.ts';
@@ -115,6 +116,7 @@ function statusOf(row: Row, nowMs: number): string {
     const health = healthOf(row);
     return `Up ${since.replace(/ ago$/, '')}${health && ` (${health})`}`;
   }
+  if (row.state === 'unknown') return `Unknown: ${lostReason(row.task, row.of.nodes)}`;
   if (row.state === 'exited' && State !== 'rejected')
     return `Exited (${ContainerStatus?.ExitCode ?? 0}) ${since}`;
   return `${capital(State === 'rejected' ? State : row.state)}${Err ? `: ${Err}` : ''}`;

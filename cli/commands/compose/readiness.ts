@@ -1,6 +1,6 @@
 /** Decides whether `compose up` has finished waiting. In: the stack before the deploy and now. Out: what is missing. Pure. */
 import { namesOfDependency, optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
-import { type SlotProgress, whyUnreachable } from '../../output/convergence.ts';
+import { lostReason, type SlotProgress, whyUnreachable } from '../../output/convergence.ts';
 import type { ListedTask } from '../../output/task-table.ts';
 import { hasExited, isRunning, type ServiceState, type StackState } from './stack-state.ts';
 
@@ -50,10 +50,14 @@ function serviceReadiness(
   );
   const hasStarted = ({ task }: SlotProgress) =>
     task !== undefined &&
+    lostReason(task, nodes) === undefined &&
     (isRunning(task) || hasExited(task) || ended.some(({ Slot }) => Slot === task.Slot));
   const missing = progress.slots.filter((slot) => !(goal === 'healthy' ? slot.isDone : hasStarted(slot)));
   if (missing.length > 0 || (goal === 'healthy' && progress.isRolling)) {
-    const problem = missing.find((slot) => slot.problem)?.problem;
+    // An update that waits for a dependency has no new task that could say so.
+    const problem =
+      missing.find((slot) => slot.problem)?.problem ??
+      (progress.isRolling ? service.UpdateStatus?.Message : undefined);
     const count = `${progress.total - missing.length} of ${progress.total} ${progress.isJob ? 'completed' : 'started'}`;
     return { kind: 'waiting', text: problem ? `${count} (${problem})` : count };
   }

@@ -4,7 +4,7 @@ import { type ClusterNode, type Service, stackLabel } from '../../../proto/objec
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
-import { type ServiceProgress, serviceProgress } from '../../output/convergence.ts';
+import { lostReason, type ServiceProgress, serviceProgress } from '../../output/convergence.ts';
 import type { ListedTask } from '../../output/task-table.ts';
 import { naturalOrder } from '../../output/value-text.ts';
 import { UsageError } from '../../usage-error.ts';
@@ -16,6 +16,7 @@ export interface ServiceState {
   readonly service: Service;
   readonly tasks: readonly ListedTask[];
   readonly progress: ServiceProgress;
+  readonly nodes: readonly ClusterNode[];
 }
 
 export interface StackState {
@@ -43,6 +44,7 @@ export async function fetchStack(context: Context, name: string): Promise<StackS
       name: service.Spec.Labels[projectServiceLabel] ?? service.Spec.Name.slice(name.length + 1),
       service,
       tasks,
+      nodes,
       progress: serviceProgress(service, current, tasks, nodes),
     };
   };
@@ -61,7 +63,7 @@ export function servicesNamed(stack: StackState, names: readonly string[]): read
   return stack.services.filter(({ name }) => names.length === 0 || names.includes(name));
 }
 
-export const containerStates = ['created', 'running', 'restarting', 'exited'] as const;
+export const containerStates = ['created', 'running', 'restarting', 'exited', 'unknown'] as const;
 
 /** A task with a health check is `starting` until the check has passed, while its container runs. */
 export function isRunning({ Status }: ListedTask): boolean {
@@ -99,7 +101,7 @@ export interface Replica {
 }
 
 /** One row for each replica, as Compose has one container for each. */
-export function replicasOf({ service, tasks }: ServiceState): Replica[] {
+export function replicasOf({ service, tasks, nodes }: ServiceState): Replica[] {
   const slots = new Map<number | string, ListedTask[]>();
   for (const task of tasks.filter(({ DesiredState }) => DesiredState !== 'remove')) {
     const key = indexOf(service, task) ?? task.NodeID ?? '';
@@ -109,8 +111,8 @@ export function replicasOf({ service, tasks }: ServiceState): Replica[] {
     .sort(([a], [b]) => naturalOrder(String(a), String(b)))
     .map(([key, all], at) => {
       const [newest, before] = all.sort((a, b) => b.CreatedAt.localeCompare(a.CreatedAt));
-      const running = all.find(isRunning);
-      const waiting = hasExited(before) ? 'restarting' : 'created';
+      const running = all.find((task) => isRunning(task) && lostReason(task, nodes) === undefined);
+      const waiting = lostReason(newest, nodes) ? 'unknown' : hasExited(before) ? 'restarting' : 'created';
       const state = running ? 'running' : hasExited(newest) ? 'exited' : waiting;
       return { index: typeof key === 'number' ? key : at + 1, task: running ?? newest!, state };
     });

@@ -38,7 +38,7 @@ export function addImageCommands(program: Command, context: Context): void {
     .command('rm')
     .alias('remove')
     .description('remove images from the cluster')
-    .argument('<name...>', 'NAME[:TAG]')
+    .argument('<name...>', 'NAME[:TAG], or a digest as "shoal image ls" shows it')
     .action((names: string[]) => forEach(names, (name) => remove(context, name)));
   addHints(image, dockerVerbs, (verb) => `"docker image ${verb}" is for this machine's engine`);
 }

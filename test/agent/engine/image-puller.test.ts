@@ -190,7 +190,8 @@ describe('images', () => {
     registry.refusal = new ShoalError('not-found', 'pull access denied for web');
     const refused = (error: unknown) =>
       isShoalError(error, 'not-found') &&
-      error.message === 'No such image: web:1 (pull access denied for web)';
+      error.message ===
+        'No such image: web:1 (pull access denied for web). If only your Docker has it, run `shoal image push web:1` and deploy again with shoal';
     await assert.rejects(registry.ensure('web:1'), refused);
     await assert.rejects(registry.ensure('web:1'), refused);
     assert.equal(registry.fetched.length, 2);

@@ -13,7 +13,13 @@ describe('doctor: images', () => {
   ];
   for (const [[Complete, Incomplete, Unknown], Services, what] of cases) {
     it(`${Complete} complete, ${Incomplete} incomplete and ${Unknown} unknown copies for [${Services}]: ${what}`, () => {
-      const image = { Name: 'app:1', IsTagged: false, Services, Copies: { Complete, Incomplete, Unknown } };
+      const image = {
+        Name: 'app:1',
+        Digest: 'sha256:0123456789abcdef',
+        IsTagged: false,
+        Services,
+        Copies: { Complete, Incomplete, Unknown },
+      };
       assert.equal(imageFindings([image as unknown as ListedImage])[0]?.what, what);
     });
   }

@@ -108,6 +108,16 @@ describe('cli: convergence', () => {
     assert.equal(picture.failure, undefined);
   });
 
+  it('a task whose node is down does not count as running', () => {
+    const tasks = [{ ...task(1, 'running'), NodeID: 'a' } as ListedTask];
+    const on = (state: string) =>
+      serviceProgress(service(replicated(1)), tasks, tasks, [node('a', 'active', state)]);
+    assert.deepEqual(
+      [count(on('ready')), count(on('down')), on('down').slots[0]?.problem],
+      ['1/1', '0/1', 'node host-a is down'],
+    );
+  });
+
   it('the message of a starting task does not hide that', () => {
     const failed = task(1, 'rejected', { desired: 'shutdown', error: 'No such image' });
     const problemOf = (next: ListedTask, current = [failed, next]) =>

@@ -132,6 +132,14 @@ describe('images: the API', () => {
     });
   });
 
+  it('removes one image of a name by the beginning of its digest', async () => {
+    const { Digest, Reference } = await push(api, 'app', first);
+    await push(api, 'app', second);
+    assert.deepEqual((await api.delete(`/swarm/images?name=${Digest.slice(7, 19)}`)).json.Removed, [
+      Reference,
+    ]);
+  });
+
   it('expires an image without tag and revision after an hour', async () => {
     const { host } = cluster;
     const built = { IsTagged: false };

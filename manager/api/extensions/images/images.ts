@@ -105,15 +105,19 @@ function listed(view: View, caller: Caller, image: Image): ListedImage {
   };
 }
 
-/** A name with a digest stands for that image alone. */
+/** A name with a digest stands for that image alone, and so does the beginning of a digest. */
 async function remove(host: ApiHost, request: Request) {
   const cluster = await managedCluster(host, request);
   const given = query(request, 'name');
-  const name = nameIn(given);
-  const images = cluster.store
-    .find('image', 'name', name)
-    .filter((image) => !given.includes('@') || given.endsWith(`@${image.Digest}`))
+  const own = cluster.store
+    .list('image')
     .filter((image) => hasStack(scopeOf(request).caller, stackByLabel(image)));
+  const hex = /^(?:sha256:)?([0-9a-f]{12,64})$/.exec(given)?.[1];
+  const byDigest = own.filter(({ Digest }) => hex !== undefined && Digest.startsWith(`sha256:${hex}`));
+  const name = nameIn(given);
+  const isNamed = ({ Spec, Digest }: Image) =>
+    Spec.Name === name && (!given.includes('@') || given.endsWith(`@${Digest}`));
+  const images = byDigest.length > 0 ? byDigest : own.filter(isNamed);
   if (images.length === 0)
     throw new ShoalError(
       'not-found',
