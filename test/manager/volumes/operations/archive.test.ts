@@ -10,6 +10,7 @@ import {
   truncateSync,
   writeFileSync,
 } from 'node:fs';
+import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
 import { waitFor } from '../../../agent/wait.ts';
@@ -96,12 +97,11 @@ describe('importing and exporting a volume', () => {
 
   it('changes nothing when the client breaks off after a well-formed archive', async () => {
     const body = new PassThrough();
-    cluster.onConnection = () =>
-      void waitFor(hasSecond, 20_000).then(() => body.destroy(new Error('tar failed')));
     const { engine } = cluster.source;
     const hasSecond = () => engine.names().some((name) => existsSync(engine.path(name, 'second')));
     body.write(tar('.'));
-    await assert.rejects(upload(body), /tar failed/);
+    const breakOff = waitFor(hasSecond, 20_000).then(() => body.destroy(new Error('tar failed')));
+    await Promise.all([breakOff, assert.rejects(upload(body), /tar failed/)]);
     assert.ok(await cluster.ended());
     await cluster.isCompleteOn(cluster.source);
   });
@@ -176,13 +176,17 @@ describe('importing and exporting a volume', () => {
 
   it('leaves no file when the export is interrupted', async () => {
     const file = join(cluster.folder, 'data.tar');
-    cluster.onConnection = (socket) =>
-      void waitFor(() => socket.bytesRead > 100_000, 20_000).then(() => cluster.newLeader());
+    // The new leader may have the node connect again, and that connection gets no data.
+    const sockets: Socket[] = [];
+    cluster.onConnection = (socket) => void sockets.push(socket);
     writeFileSync(cluster.source.engine.path('data', 'large'), Buffer.alloc(100 * 2 ** 20, 1));
-    assert.match(
-      (await cluster.shoal('volume', 'export', '--stop', 'data', file)).stderr,
-      /export of volume data failed: .*interrupted/,
-    );
+    const [{ stderr }] = await Promise.all([
+      cluster.shoal('volume', 'export', '--stop', 'data', file),
+      waitFor(() => sockets.some(({ bytesRead }) => bytesRead > 100_000), 20_000).then(() =>
+        cluster.newLeader(),
+      ),
+    ]);
+    assert.match(stderr, /export of volume data failed: .*interrupted/);
     assert.deepEqual(
       readdirSync(cluster.folder).filter((name) => name.startsWith('data')),
       [],
