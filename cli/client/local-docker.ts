@@ -1,5 +1,7 @@
 /** The one adapter for the user's Docker. It runs the `docker` CLI, so contexts and DOCKER_HOST apply. */
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { stat } from 'node:fs/promises';
 import { text } from 'node:stream/consumers';
 import { isDigest } from '../../proto/images/cluster-images.ts';
 import type { Platform } from '../../proto/objects/objects.ts';
@@ -74,6 +76,76 @@ export async function* saveImage({ id }: LocalImage): AsyncGenerator<Buffer> {
   } finally {
     child.kill();
   }
+}
+
+/** The sizes of the image's layers, if the engine can push to this machine's 127.0.0.1. It never fails. */
+export async function pushableSizes(image: LocalImage): Promise<readonly number[] | undefined> {
+  const [isLocal, sizes] = await Promise.all([isEngineLocal(), layerSizes(image)]).catch(() => []);
+  return isLocal ? sizes : undefined;
+}
+
+/** Whether the engine is root's on this machine. The sockets of a rootless engine and of Docker Desktop are the user's. */
+async function isEngineLocal(): Promise<boolean> {
+  if (process.platform !== 'linux') return false;
+  const { stdout } = await run(['context', 'inspect', '--format={{.Endpoints.docker.Host}}']);
+  // Older CLIs don't show DOCKER_HOST there.
+  const hosts = [stdout.trim(), process.env.DOCKER_HOST || stdout.trim()];
+  if (!hosts.every((host) => host.startsWith('unix://'))) return false;
+  return (await stat(hosts[1]!.slice('unix://'.length))).uid === 0;
+}
+
+/** Steps of a build that add no layer. */
+const settingStep =
+  /(^|#\(nop\) +)(ARG|CMD|ENTRYPOINT|ENV|EXPOSE|HEALTHCHECK|LABEL|MAINTAINER|ONBUILD|SHELL|STOPSIGNAL|USER|VOLUME)\b/;
+
+/** The bytes of each of the image's layers. It is an estimate, because the history does not say which steps have a layer. */
+async function layerSizes({ id, layers }: LocalImage): Promise<number[]> {
+  const flags = ['--human=false', '--no-trunc', '--format={{.Size}} {{json .CreatedBy}}'];
+  const { status, stdout, stderr } = await run(['image', 'history', ...flags, '--', id]);
+  if (status !== 0) throw noEngine(stderr);
+  const newestFirst = [...stdout.matchAll(/^(\d+) "(.*)"$/gm)]
+    .filter(([, size, step]) => size !== '0' || !settingStep.test(step!))
+    .map(([, size]) => Number(size));
+  const sizes = layers.map((_, at) => newestFirst[layers.length - 1 - at] ?? 0);
+  return sizes.with(
+    0,
+    newestFirst.slice(layers.length - 1).reduce((a, b) => a + b, 0),
+  );
+}
+
+/**
+ * Gives the image another name until `remove` is called or this process ends in any way. A shell outside of the terminal's
+ * process group sets the name, and removes it when its input closes.
+ */
+export function temporaryTag({ id }: LocalImage, name: string) {
+  const script = `trap '' HUP INT PIPE TERM
+docker image tag -- "$1" "$2" || exit
+echo; read -r _
+docker image rm --no-prune -- "$2" >/dev/null`;
+  const shell = spawn('sh', ['-c', script, 'sh', id, name], {
+    stdio: ['pipe', 'pipe', 'ignore'],
+    detached: true,
+  });
+  const ended = once(shell, 'close').then(
+    () => false,
+    () => false,
+  );
+  shell.stdin.on('error', () => {});
+  return {
+    isSet: Promise.race([once(shell.stdout, 'data').then(() => true), ended]),
+    async remove(): Promise<void> {
+      shell.stdin.end();
+      await ended;
+    },
+  };
+}
+
+/** Runs `docker push`, whatever its result. If this process is killed, Docker ends at its next line of progress. */
+export async function pushTag(name: string, signal: AbortSignal): Promise<void> {
+  const { child, exited } = start(['image', 'push', '--', name]);
+  child.stdout.resume();
+  signal.addEventListener('abort', () => child.kill('SIGKILL'));
+  await exited;
 }
 
 /** The platform that the engine runs without emulation. */

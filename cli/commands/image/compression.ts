@@ -6,9 +6,18 @@ import { promisify } from 'node:util';
 import zlib from 'node:zlib';
 import { countDeadBytes } from '../../../proto/runtime/dead-buffers.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import type { Bytes } from './spool.ts';
+import type { Bytes, Spooled } from './spool.ts';
 
 export type Compression = 'gzip' | 'zstd';
+
+export interface Layer {
+  /** Both are those of the uncompressed layer. */
+  readonly digest: string;
+  readonly size: number;
+  readonly bytes: Bytes;
+  /** Set when `bytes` is a gzip stream. */
+  readonly gzipSize?: number;
+}
 
 const blockBytes = 2 ** 20;
 /** Node has four threads for zlib and files. */
@@ -78,8 +87,16 @@ function unpackerOf(compression: Compression): Transform {
   throw new Error(`zstd needs Node 22.15 or newer, and this is ${process.version}`);
 }
 
+/** The layer `digest` in a form that a manager takes. Throws when a compressed one unpacks to something else. */
+export async function spooledLayer({ head, size, read }: Spooled, digest: string): Promise<Layer> {
+  const compression = compressionOf(head);
+  const plainSize = compression ? await unpackedSize(read(), compression, digest) : size;
+  const bytes = compression === 'zstd' ? unpacked(read(), compression) : read();
+  return { digest, size: plainSize, bytes, ...(compression === 'gzip' && { gzipSize: size }) };
+}
+
 /** The size of the unpacked layer. Throws when that is not the layer `digest`. */
-export async function unpackedSize(bytes: Bytes, compression: Compression, digest: string): Promise<number> {
+async function unpackedSize(bytes: Bytes, compression: Compression, digest: string): Promise<number> {
   const hash = createHash('sha256');
   let size = 0;
   let reason = 'the result has another digest';

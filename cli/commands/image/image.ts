@@ -5,7 +5,7 @@ import { clusterNameOf } from '../../../proto/images/cluster-images.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { platformName, platformsOfNodes } from '../../../proto/options/platforms.ts';
 import { type Context, forEach, listOptions } from '../../client/command-context.ts';
-import { inspectImage, inspectPlatform, type LocalImage } from '../../client/local-docker.ts';
+import { inspectImage, inspectPlatform, type LocalImage, pushableSizes } from '../../client/local-docker.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
 import { ago, binarySize, naturalOrder } from '../../output/value-text.ts';
 import { UsageError } from '../../usage-error.ts';
@@ -54,14 +54,14 @@ async function push(context: Context, Name: string, flags: PushFlags): Promise<v
       `"${Name}" is not the name of an image: write NAME[:TAG] in lowercase. "docker tag ID NAME" gives an image a name`,
     );
   if (Name.includes('@') || clusterNameOf(Name) === undefined) throw needsName();
-  const [local, nodes] = await Promise.all([
-    inspectImage(Name),
-    context.client().get<ClusterNode[]>('/nodes'),
-  ]);
+  const inspected = inspectImage(Name);
+  // Docker answers while ssh logs in.
+  const sizes = inspected.then(pushableSizes, () => undefined);
+  const [local, nodes] = await Promise.all([inspected, context.client().get<ClusterNode[]>('/nodes')]);
   if (/^(sha256:|[0-9a-f]{4})/.test(Name) && local.id.includes(Name)) throw needsName();
   const image = await forNodes(local, Name, platformsOfNodes(nodes));
   const request = { Name, IsTagged: true, ...(flags.stack !== undefined && { Stack: flags.stack }) };
-  print((await pushImage(context, image, request, flags)).Reference);
+  print((await pushImage(context, image, request, { ...flags, sizes })).Reference);
 }
 
 /** Docker shows an image of several platforms for its own platform, which the nodes may not have. */

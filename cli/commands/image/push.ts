@@ -2,24 +2,25 @@
 import { Readable } from 'node:stream';
 import type { ImagePush, ListedImage, MissingBlobs } from '../../../proto/api/images.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
+import type { Clock } from '../../../proto/runtime/runtime.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import type { Context } from '../../client/command-context.ts';
 import { type LocalImage, saveImage } from '../../client/local-docker.ts';
 import { printNote } from '../../output/output.ts';
 import { binarySize } from '../../output/value-text.ts';
 import { type ProgressLine, progressLine } from '../volume/operation-progress.ts';
-import { gzipped } from './compression.ts';
-import type { Layer } from './saved-blobs.ts';
+import { gzipped, type Layer } from './compression.ts';
+import { receiveBlobs, type Wanted } from './pushed-blobs.ts';
 import type { Bytes } from './spool.ts';
 
 export async function pushImage(
   context: Context,
   image: LocalImage,
   request: Omit<ImagePush, 'Config'>,
-  flags: { readonly quiet?: boolean } = {},
+  flags: { readonly quiet?: boolean; readonly sizes?: Wanted['sizes'] } = {},
 ): Promise<ListedImage> {
   const line = progressLine(context, flags);
-  const upload = new Upload(context.client(), image, request.Name, line);
+  const upload = new Upload(context, image, request.Name, line, flags.sizes);
   const stored = await upload.store(request).finally(() => line.clear());
   if (!flags.quiet) printNote(upload.summary);
   return stored;
@@ -37,19 +38,23 @@ export function explainOldManager(cause: unknown): never {
 
 class Upload {
   readonly #client: ApiClient;
+  readonly #clock: Clock;
   readonly #image: LocalImage;
   readonly #name: string;
   readonly #line: ProgressLine;
+  readonly #sizes: Wanted['sizes'];
   readonly #layers: ReadonlySet<string>;
   readonly #sentLayers = new Set<string>();
   #config: string | undefined;
   #sentBytes = 0;
 
-  constructor(client: ApiClient, image: LocalImage, name: string, line: ProgressLine) {
-    this.#client = client;
+  constructor(context: Context, image: LocalImage, name: string, line: ProgressLine, sizes: Wanted['sizes']) {
+    this.#client = context.client();
+    this.#clock = context.clock;
     this.#image = image;
     this.#name = name;
     this.#line = line;
+    this.#sizes = sizes;
     this.#layers = new Set(image.layers);
     this.#config = image.config;
   }
@@ -87,18 +92,22 @@ class Upload {
     const needsConfig = this.#config === undefined || missing.includes(this.#config);
     if (layers.size === 0 && !needsConfig) return;
     this.#line.show({ Text: `${this.#name}: reading it from Docker` });
-    const { extractBlobs } = await import('./saved-blobs.ts');
-    let count = 0;
-    const config = await extractBlobs({
-      image: this.#image,
-      save: () => saveImage(this.#image),
-      layers,
-      needsConfig,
-      onLayer: (layer) => {
-        count += 1;
-        return this.#sendLayer(layer, `${this.#name}: sending layer ${count} of ${layers.size}`);
-      },
-    });
+    const image = this.#image;
+    const left = new Set(layers);
+    const onLayer = (layer: Layer) => {
+      left.delete(layer.digest);
+      return this.#sendLayer(
+        layer,
+        `${this.#name}: sending layer ${layers.size - left.size} of ${layers.size}`,
+      );
+    };
+    let config = await receiveBlobs(this.#clock, { image, layers, sizes: this.#sizes, onLayer });
+    if (left.size > 0 || (needsConfig && !config)) {
+      const { extractBlobs } = await import('./saved-blobs.ts');
+      const save = () => saveImage(image);
+      const rest = { layers: new Set(left), needsConfig: needsConfig && !config };
+      config = (await extractBlobs({ image, save, onLayer, ...rest })) ?? config;
+    }
     if (!needsConfig || !config) return;
     const isMissing = this.#config !== undefined || (await this.#missing([config.digest])).length > 0;
     this.#config = config.digest;

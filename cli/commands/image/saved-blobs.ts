@@ -10,17 +10,8 @@ import { countDeadBytes } from '../../../proto/runtime/dead-buffers.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { LocalImage } from '../../client/local-docker.ts';
 import { ArchiveIndex, type Config } from './archive-index.ts';
-import { compressionOf, unpacked, unpackedSize } from './compression.ts';
-import { type Bytes, Spool, type Spooled } from './spool.ts';
-
-export interface Layer {
-  /** Both are those of the uncompressed layer. */
-  readonly digest: string;
-  readonly size: number;
-  readonly bytes: Bytes;
-  /** Set when `bytes` is a gzip stream. */
-  readonly gzipSize?: number;
-}
+import { compressionOf, type Layer, spooledLayer } from './compression.ts';
+import { type Bytes, headBytes, Spool, type Spooled } from './spool.ts';
 
 export interface Extraction {
   readonly image: LocalImage;
@@ -70,14 +61,14 @@ class BlobReader {
   /** Reads the archive once. Returns the names of the large entries that were skipped without knowing what they are. */
   async read(skipsLarge: boolean): Promise<string[]> {
     const spool = new Spool();
-    const held = new Map<string, Held>();
+    const held = new Map<string, Spooled>();
     const skipped: string[] = [];
     try {
       for await (const entry of entriesOf(this.#extraction.save())) {
         const { name, size, head, link } = entry;
         const isKnown = this.index.layerOf(name) !== undefined;
         const digest = this.wantedIn(name);
-        const hold = async (bytes: Bytes) => void held.set(name, { head, ...(await spool.add(bytes)) });
+        const hold = async (bytes: Bytes) => void held.set(name, await spool.add(bytes));
         if (link !== undefined) this.index.addLink(name, link);
         else if (digest && !compressionOf(head)) await this.#pass({ digest, size, bytes: entry.bytes });
         else if (digest) await hold(entry.bytes);
@@ -96,14 +87,10 @@ class BlobReader {
     }
   }
 
-  async #passHeld(held: ReadonlyMap<string, Held>): Promise<void> {
-    for (const [name, { head, size, read }] of held) {
+  async #passHeld(held: ReadonlyMap<string, Spooled>): Promise<void> {
+    for (const [name, spooled] of held) {
       const digest = this.wantedIn(name);
-      if (!digest) continue;
-      const compression = compressionOf(head);
-      const plainSize = compression ? await unpackedSize(read(), compression, digest) : size;
-      const bytes = compression === 'zstd' ? unpacked(read(), compression) : read();
-      await this.#pass({ digest, size: plainSize, bytes, ...(compression === 'gzip' && { gzipSize: size }) });
+      if (digest) await this.#pass(await spooledLayer(spooled, digest));
     }
   }
 
@@ -116,8 +103,6 @@ class BlobReader {
 /** The old format has a file VERSION of three bytes beside each layer. */
 const smallestLayerBytes = 4;
 
-type Held = Spooled & { readonly head: Uint8Array };
-
 interface Entry {
   readonly name: string;
   readonly size: number;
@@ -128,8 +113,6 @@ interface Entry {
   /** The whole content. What has not been read when the next entry is requested is skipped. */
   readonly bytes: Bytes;
 }
-
-const headBytes = 4;
 
 async function* entriesOf(archive: Bytes): AsyncGenerator<Entry> {
   const source = Readable.from(archive, { objectMode: false });

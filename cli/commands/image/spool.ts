@@ -10,9 +10,12 @@ export type Bytes = AsyncIterable<Uint8Array>;
 
 export interface Spooled {
   readonly size: number;
+  /** The first bytes, which tell the compression. */
+  readonly head: Uint8Array;
   read(): Bytes;
 }
 
+export const headBytes = 4;
 const readBytes = 2 ** 20;
 
 export class Spool {
@@ -29,7 +32,9 @@ export class Spool {
       this.#size += chunk.length;
     }
     const end = this.#size;
-    return { size: end - start, read: () => readRange(file, start, end) };
+    const head = Buffer.alloc(Math.min(headBytes, end - start));
+    await file.read({ buffer: head, position: start });
+    return { size: end - start, head, read: () => readRange(file, start, end) };
   }
 
   async close(): Promise<void> {

@@ -1,9 +1,10 @@
 /** Images that are built outside of the cluster reach its nodes without a registry, with both image stores. */
 import assert from 'node:assert/strict';
-import { readdirSync } from 'node:fs';
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { ListedImage } from '../../../proto/api/images.ts';
 import type { Cluster } from '../../../proto/objects/objects.ts';
+import { dockerFolder } from '../../cli/compose/plugin.ts';
 import { writeFiles } from '../../cli/compose/project-folder.ts';
 import { Workstation, workstationMissing } from '../clients/workstation.ts';
 import { clientOf, containerFingerprint, containersOn, formCluster, leaderHost } from '../cluster.ts';
@@ -93,9 +94,9 @@ describe('lab: builds without a registry', () => {
     assert.deepEqual(await state(), before);
   });
 
-  it('runs a changed line on every node', async () => {
+  it('runs a changed line on every node, and reads it without docker save', async () => {
     writeFiles(join(laptop.home, 'shop'), siteWith('two'));
-    await upWithBuild();
+    await assertNoSave(laptop, upWithBuild);
     assert.notEqual(await deployedImage(), firstImage);
     await waitForAnswer(managers, 'two');
   });
@@ -125,8 +126,14 @@ describe('lab: builds without a registry', () => {
     await asUser('service', 'create', ...job);
     assert.equal((await asUser('service', 'logs', '--raw', 'tool')).stdout, 'pushed\n'.repeat(3));
 
+    // The classic store also hands over a new layer without docker save.
+    writeFiles(runner.home, { 'tool/Dockerfile': 'FROM tool:1\nCOPY Dockerfile /\n' });
+    await runner.run('tool', 'docker', 'build', '-t', 'tool:2', '.');
+    await assertNoSave(runner, () => asUser('image', 'push', 'tool:2'));
+    await waitForBlobs('all managers to have the added layer', before[0]!.length + 5);
+
     await asUser('service', 'rm', 'tool');
-    await asUser('image', 'rm', 'tool:1');
+    await asUser('image', 'rm', 'tool:1', 'tool:2');
     await waitForBlobs('all managers to remove the blobs', before[0]!.length);
     assert.deepEqual(blobs(), before);
   });
@@ -145,6 +152,18 @@ describe('lab: builds without a registry', () => {
     await waitForAnswer([spare], 'one');
   });
 });
+
+/** Checks that `push` gets its layers with `docker push` alone, and leaves no name of its own in the engine. */
+async function assertNoSave({ home, host }: Workstation, push: () => Promise<unknown>): Promise<void> {
+  const [program, log] = [join(home, 'bin', 'docker'), join(home, 'docker-calls')];
+  const script = `#!/bin/sh\necho "$*" >>'${log}'\nexec '${join(dockerFolder, 'docker')}' "$@"\n`;
+  writeFileSync(program, script, { mode: 0o755 });
+  await push().finally(() => rmSync(program));
+  const calls = readFileSync(log, 'utf8');
+  assert.match(calls, /^image push /m);
+  assert.doesNotMatch(calls, /\bsave\b/);
+  assert.doesNotMatch((await host.engine('images', '--all', '--digests')).stdout, /127\.0\.0\.1/);
+}
 
 /** The names of the files in which a manager keeps images. */
 function blobsOn(manager: LabHost): string[] {
