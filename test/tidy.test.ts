@@ -135,7 +135,7 @@ const pureFiles = [
   /\/maintenance\/(cleanup-rules|firewall-listings|needed-images|network-probe-plan|port-paths)\.ts$/,
   /^manager\/(raft\/core|model|orchestrator|scheduler|allocator|stack)\//,
   /^manager\/api\/access\/(route-rights|authentication|target-check|filtered-store)\.ts$/,
-  /\/volumes\/(operations\/(cleanup-plan|move-targets)|backups\/backup-(scheduler|figures)|archive-plan|restore-plan|copy-names)\.ts$/,
+  /\/volumes\/(operations\/(cleanup-plan|move-targets)|backups\/backup-(scheduler|figures)|archive-plan|restore-plan|copy-names|image-nodes)\.ts$/,
   /^manager\/images\/(disk-reserve|leases)\.ts$/,
   /^proto\/images\/(cluster-images|manifest|references)\.ts$/,
   /^manager\/leader\/(wake-queue|clock-step-detector|upgrade-step)\.ts$/,

@@ -11,7 +11,7 @@ const gib = 2 ** 30;
 const reservedInodes = 1000;
 
 /** 5 % of the disk, but at least 1 GiB and at most 5 GiB. */
-export function reserveOf({ totalBytes }: DiskSpace): number {
+function reserveOf({ totalBytes }: DiskSpace): number {
   return Math.min(Math.max(totalBytes / 20, gib), 5 * gib);
 }
 

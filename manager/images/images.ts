@@ -50,7 +50,7 @@ export class LocalBlobs {
   #isSyncing = false;
   #mustSyncAgain = false;
   #retryMs = firstRetryMs;
-  #lastProblem: string | undefined;
+  #hasProblem = false;
 
   constructor(options: ImageOptions) {
     this.options = options;
@@ -75,10 +75,6 @@ export class LocalBlobs {
       clock,
       signal: AbortSignal.any([this.#stopped.signal, ...(signal ? [signal] : [])]),
     };
-  }
-
-  others(): ImageMember[] {
-    return this.options.members().filter(({ nodeId }) => nodeId !== this.options.nodeId);
   }
 
   /** The size of a blob that is here. It then stays for a push that is under way. */
@@ -129,7 +125,8 @@ export class LocalBlobs {
   }
 
   #addresses(first?: string): string[] {
-    const all = this.others().map(({ address }) => address);
+    const { members, nodeId } = this.options;
+    const all = members().flatMap((member) => (member.nodeId === nodeId ? [] : member.address));
     return [...all.filter((address) => address === first), ...all.filter((address) => address !== first)];
   }
 
@@ -154,12 +151,14 @@ export class LocalBlobs {
   }
 
   #onCommit(commit: Commit): void {
-    const events = commit.kind === 'changed' ? commit.events.filter(({ kind }) => kind === 'image') : [];
-    for (const event of events) {
-      if (event.kind !== 'image' || event.op === 'remove') continue;
-      for (const { Digest } of blobsOf(event.object)) this.#leases.onRecorded(Digest);
+    let isChanged = commit.kind === 'restored';
+    for (const event of commit.kind === 'changed' ? commit.events : []) {
+      if (event.kind !== 'image') continue;
+      isChanged = true;
+      if (event.op !== 'remove')
+        for (const { Digest } of blobsOf(event.object)) this.#leases.onRecorded(Digest);
     }
-    if (events.length > 0 || commit.kind === 'restored') this.sync();
+    if (isChanged) this.sync();
   }
 
   #recorded(): Map<string, ImageBlob> {
@@ -230,11 +229,11 @@ export class LocalBlobs {
 
   #report(problem: string | undefined): void {
     // Only the start of a problem is logged, because its wording may change with each attempt.
-    if (problem !== undefined && this.#lastProblem === undefined)
+    if (problem !== undefined && !this.#hasProblem)
       this.options.log.warn(
         { reason: problem },
         'the layers of images on this manager are not up to date; trying again',
       );
-    this.#lastProblem = problem;
+    this.#hasProblem = problem !== undefined;
   }
 }

@@ -28,6 +28,11 @@ export function parsePlatform(text: string): Platform {
   return { Architecture: architecture(Architecture), OS };
 }
 
+/** A platform as a user writes it, in the form of platformName. */
+export function normalizedPlatform(text: string): string {
+  return platformName(parsePlatform(text));
+}
+
 /** The names of the nodes' platforms, the most frequent first. A node that has not registered yet has none. */
 export function platformsOfNodes(nodes: readonly { Description: { Platform: Platform } }[]): string[] {
   const names = nodes

@@ -12,7 +12,12 @@ import { clusterHost, clusterNameOf } from '../../../proto/images/cluster-images
 import { imageOf, resolveImage, withImage } from '../../../proto/images/resolution.ts';
 import type { ClusterNode, Platform, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
-import { parsePlatform, platformName, platformsOfNodes } from '../../../proto/options/platforms.ts';
+import {
+  normalizedPlatform,
+  parsePlatform,
+  platformName,
+  platformsOfNodes,
+} from '../../../proto/options/platforms.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';
@@ -195,7 +200,7 @@ async function runBuilds(
         "Docker's plugin buildx is missing, which most builds need. Install the package docker-buildx-plugin from Docker's repository, or docker-buildx on Debian 13 and Ubuntu.",
       );
     }
-    if (platformName(parsePlatform(platform)) !== native) {
+    if (normalizedPlatform(platform) !== native) {
       lines.push(
         `The nodes need ${platform}, and this Docker is ${native}. RUN then needs emulation (the package qemu-user-static), or select an engine of that platform with DOCKER_HOST.`,
       );
@@ -225,7 +230,7 @@ async function localImageFor({ build, source, platform }: Delivery): Promise<Loc
       'select a builder that loads its results into the engine, with "docker buildx use default"',
     );
   });
-  if (platformName(image.platform) === platformName(parsePlatform(platform))) return image;
+  if (platformName(image.platform) === normalizedPlatform(platform)) return image;
   const other = image.isIndex ? await inspectPlatform(image, platform) : undefined;
   if (other) return other;
   throw refuse(

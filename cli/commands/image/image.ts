@@ -90,7 +90,7 @@ async function printImages(context: Context, flags: ListOptions): Promise<void> 
   printList(rows, imageColumns(context.clock.now()), ({ Name }) => Name, flags);
 }
 
-export function imageColumns(nowMs: number): Column<ListedImage>[] {
+function imageColumns(nowMs: number): Column<ListedImage>[] {
   return [
     { heading: 'NAME', field: 'Name', value: (row) => row.Name },
     { heading: 'DIGEST', field: 'Digest', value: (row) => row.Digest.slice(7, 19), raw: (row) => row.Digest },

@@ -47,7 +47,7 @@ export function stackRoutes(host: ApiHost): Router {
     response.json(await deploy(host, request));
   });
   routes.post('/stacks/:name/plan', async (request, response) => {
-    const plan = deployPlanner(host, request);
+    const plan = deployPlanner(host, request, { isPreview: true });
     const cluster = await managedCluster(host, request);
     const planned = plan(cluster);
     response.json({ ...planned.answer, ...planOf(cluster, planned.changes, planned.answer) });
@@ -94,7 +94,11 @@ interface PlannedDeploy {
 }
 
 /** Reads the request, and returns the function that plans its deploy for the cluster's present state. */
-function deployPlanner(host: ApiHost, request: Request): (cluster: ManagedCluster) => PlannedDeploy {
+function deployPlanner(
+  host: ApiHost,
+  request: Request,
+  { isPreview = false } = {},
+): (cluster: ManagedCluster) => PlannedDeploy {
   const name = pathOf(request, 'name');
   checkStackName(name);
   const body = readStack(jsonBody(request));
@@ -116,7 +120,7 @@ function deployPlanner(host: ApiHost, request: Request): (cluster: ManagedCluste
         by: authorOf(request, cluster),
         now: host.clock.now(),
         newId: idMaker(host),
-        check: stackObjectChecks(cluster.store, request.method === 'POST'),
+        check: stackObjectChecks(cluster.store, isPreview),
       },
     );
     const warnings = [

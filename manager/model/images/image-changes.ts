@@ -14,7 +14,7 @@ import { referenceOf, revisionsWith, usersOfImage } from './image-use.ts';
 /** How long a push may take until the deploy that uses it. */
 export const pushGraceMs = 3_600_000;
 /** Engines run no image with more layers. */
-export const maxLayers = 128;
+const maxLayers = 128;
 
 const configSchema = z.object({
   os: z.string().max(50),

@@ -7,7 +7,7 @@ import { fullImageName } from '../../images/references.ts';
 import { imageOf, isPinnedFrom } from '../../images/resolution.ts';
 import type { ClusterNode, ServiceSpec } from '../../objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../options/placement-constraint.ts';
-import { parsePlatform, platformName, platformsOfNodes } from '../../options/platforms.ts';
+import { normalizedPlatform, platformName, platformsOfNodes } from '../../options/platforms.ts';
 import { ShoalError } from '../../runtime/errors.ts';
 import { type Project, type ProjectService, serviceName } from './project.ts';
 
@@ -130,7 +130,7 @@ export function sourceOf(
 function hasAllowedPlatform({ platforms }: ProjectBuild, spec: ServiceSpec): boolean {
   const [platform] = spec.TaskTemplate.Placement?.Platforms ?? [];
   if (!platform || !clusterDigestOf(imageOf(spec))) return true;
-  return platforms.every(({ allowed }) => allowed.map(normalized).includes(platformName(platform)));
+  return platforms.every(({ allowed }) => allowed.map(normalizedPlatform).includes(platformName(platform)));
 }
 
 /** The deployed spec whose image in the cluster the service `name` keeps. Undefined when its image is a registry's. */
@@ -167,7 +167,7 @@ export function buildPlatformOf(
     );
   }
   for (const { key, allowed } of build.platforms) {
-    const left = possible.filter((name) => allowed.map(normalized).includes(name));
+    const left = possible.filter((name) => allowed.map(normalizedPlatform).includes(name));
     if (left.length === 0) {
       throw new ShoalError(
         'failed-precondition',
@@ -181,7 +181,7 @@ export function buildPlatformOf(
     .flatMap((spec) => spec.TaskTemplate.Placement?.Platforms ?? []);
   const chosen =
     [...deployed.map(platformName), native].find((name) => name && possible.includes(name)) ?? possible[0]!;
-  const spelled = build.platforms[0]?.allowed.find((text) => normalized(text) === chosen);
+  const spelled = build.platforms[0]?.allowed.find((text) => normalizedPlatform(text) === chosen);
   return { platform: spelled ?? chosen, others: possible.filter((name) => name !== chosen) };
 }
 
@@ -196,8 +196,4 @@ function eligibleNodes(spec: ServiceSpec, nodes: readonly ClusterNode[]): readon
     ({ Spec, Status }) => Spec.Availability === 'active' && Status.State === 'ready',
   );
   return [available, matching].find(({ length }) => length > 0) ?? nodes;
-}
-
-function normalized(platform: string): string {
-  return platformName(parsePlatform(platform));
 }
