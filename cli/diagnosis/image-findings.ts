@@ -1,4 +1,4 @@
-/** Images of the cluster whose layers are lost, or would be with one more manager. Pure. */
+/** Images of the cluster whose layers no manager has, or only one of several. Pure. */
 import type { ListedImage } from '../../proto/api/images.ts';
 import { pushAgain } from '../../proto/images/manifest.ts';
 import { type Finding, someOf } from './finding.ts';

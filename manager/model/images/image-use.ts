@@ -60,7 +60,7 @@ export function requireStoredImage(view: View, spec: ServiceSpec): void {
   throw new ShoalError(
     'invalid-argument',
     !image.includes('@') && taggedImages(view, name).length > 0
-      ? `image ${image} needs its digest: deploy without turning off the resolution of images, or write the digest that \`shoal image ls\` shows`
+      ? `image ${image} needs its digest: deploy without turning off the resolution of images, or write the reference that \`shoal image ls --format '{{.Reference}}'\` prints`
       : `image ${image} is not one that the cluster keeps under ${clusterHost}: ${pushAgain(name)}`,
   );
 }
