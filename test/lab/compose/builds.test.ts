@@ -76,7 +76,8 @@ describe('lab: builds without a registry', () => {
   after(() => lab?.down());
 
   it('builds a project on a host outside of the cluster, and runs it on every node', async () => {
-    await upWithBuild();
+    // As the README shows it.
+    await laptop.run('shop', 'env', `SHOAL_HOST=${sshHost}`, 'shoal', 'compose', 'up', '--build', '-d');
     firstImage = await deployedImage();
     assert.match(firstImage, /^shoal\.internal\/shop-web:latest@sha256:[0-9a-f]{64}$/);
     await waitForAnswer(managers, 'one');
