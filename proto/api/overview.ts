@@ -4,6 +4,7 @@ import type { NetworkId, NodeId, SecretId, ServiceId, TaskId } from '../objects/
 import type * as objects from '../objects/objects.ts';
 import type { DesiredState, TaskState } from '../objects/task-state.ts';
 import type { AddressedPort } from '../syntax/port-syntax.ts';
+import type { Problem } from './problems.ts';
 
 export interface NodeRow extends Pick<objects.NodeSpec, 'Availability' | 'Labels'> {
   ID: NodeId;
@@ -85,6 +86,8 @@ export interface OverviewMessage {
   readonly Changed: { [K in RowKind]?: Rows[K][] };
   /** Ids, which may include some that the client never got. The tasks of a service are removed with it. */
   readonly Removed: { [K in RowKind]?: string[] };
+  /** The whole list, when it has changed. Daemons of 0.2.0 don't send it. */
+  readonly Problems?: readonly Problem[];
   /** Whether further lines follow at once. */
   readonly More: boolean;
 }

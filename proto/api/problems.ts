@@ -1,0 +1,58 @@
+/** The response of /swarm/problems: what is wrong in the cluster, and what to do about it. */
+import type { NodeId, TaskId } from '../objects/ids.ts';
+
+export const problemKinds = [
+  'missing-replicas',
+  'crash-loop',
+  'restarts-exhausted',
+  'addresses-exhausted',
+  'update-stuck',
+  'job-failed',
+  'backup',
+  'volume',
+  'image',
+  'disk-full',
+  'node-down',
+  'engine',
+  'network',
+  'clock',
+  'certificate',
+  'manager-unreachable',
+  'quorum-at-risk',
+  'no-quorum',
+  'configuration',
+] as const;
+
+export type ProblemKind = (typeof problemKinds)[number];
+
+export interface ProblemObject {
+  readonly Type: 'cluster' | 'node' | 'service' | 'volume' | 'network' | 'image' | 'user';
+  /** Empty for the cluster. */
+  readonly ID: string;
+  readonly Name: string;
+}
+
+export interface Problem {
+  /** The same as long as the problem lasts, also when its kind or cause changes. */
+  readonly ID: string;
+  readonly Kind: ProblemKind;
+  readonly Object: ProblemObject;
+  /** A sentence about the object, without its name. It can contain what users and their programs wrote. */
+  readonly Cause: string;
+  /** When it began, in RFC 3339. */
+  readonly Since: string;
+  /** Commands or sentences, the most useful first. */
+  readonly Remedies: readonly string[];
+  /** It follows from an update or a restart that is going as it should, so nobody is notified. */
+  readonly IsPlanned?: true;
+  /** The task whose log may show the cause. */
+  readonly TaskID?: TaskId;
+  /** What `shoal doctor --fix` does about it. */
+  readonly Fix?: { readonly action: 'renew-certificate' | 'prune-images'; readonly nodeId: NodeId };
+}
+
+/** `cluster`, a node's name, or the type and name of another object. */
+export function objectText({ Type, Name }: ProblemObject): string {
+  if (Type === 'cluster') return Type;
+  return Type === 'node' ? Name : `${Type} ${Name}`;
+}
