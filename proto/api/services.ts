@@ -75,6 +75,12 @@ export interface Plan {
   readonly Services: readonly PlannedService[];
 }
 
+/** The plan of a rollback or removal. */
+export interface RemovalPlan extends Plan {
+  /** The named volumes of the services that are removed. Their data stays. */
+  readonly KeptVolumes: readonly { readonly Name: string; readonly Node?: string }[];
+}
+
 export interface RunsAnswer {
   Schedule: string;
   Timezone: string;
@@ -88,5 +94,7 @@ export interface Run {
   StartedAt?: string;
   EndedAt?: string;
   Iteration?: number;
+  /** The run's last failed task, else its last task; absent when its tasks are no longer kept. */
+  TaskID?: string;
   Outcome: CronRun['Outcome'];
 }

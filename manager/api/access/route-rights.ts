@@ -76,7 +76,9 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'POST /services/create': 'deploy',
   'POST /services/:id/plan': 'deploy',
   'POST /services/:id/rebalance': 'deploy',
+  'POST /services/:id/remove/plan': 'deploy',
   'POST /services/:id/rollback': 'deploy',
+  'POST /services/:id/rollback/plan': 'deploy',
   'POST /services/:id/update': 'deploy',
   'DELETE /services/:id': 'deploy',
 
@@ -99,7 +101,9 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'GET /stacks/:name/history': 'view',
   'PUT /stacks/:name': 'deploy',
   'POST /stacks/:name/plan': 'deploy',
+  'POST /stacks/:name/remove/plan': 'deploy',
   'POST /stacks/:name/rollback': 'deploy',
+  'POST /stacks/:name/rollback/plan': 'deploy',
   'DELETE /stacks/:name': 'deploy',
 
   'GET /networks': 'view',

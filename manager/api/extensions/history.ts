@@ -1,18 +1,18 @@
 /** /services/{id}/history, /stacks/{name}/history and rollbacks to an entry of either. Not part of Docker's API. */
 
-import { Router } from 'express';
+import { type Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
 import type { HistoryEntry } from '../../../proto/api/services.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { updateServiceChanges } from '../../model/services/service-changes.ts';
 import { deploymentsOf, inferredDeployments } from '../../stack/deployments.ts';
 import { rollBackStack } from '../../stack/rollback.ts';
-import type { ApiHost } from '../api-host.ts';
+import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
-import { commitPlanned } from '../http/replanning.ts';
+import { removalPlanOf } from '../http/plans.ts';
 import { authorOf, commit, idMaker, managedCluster, pathOf, query, versionOf } from '../http/request.ts';
 import { acceptServiceSpec, checkAllowed } from '../validation/spec-validation.ts';
-import { stackSummaryAnswer } from './stacks.ts';
+import { commitStackChanges, type StackChanges, stackPlanOf, stackSummaryAnswer } from './stacks.ts';
 
 export function historyRoutes(host: ApiHost): Router {
   const routes = Router();
@@ -31,27 +31,13 @@ export function historyRoutes(host: ApiHost): Router {
     response.json(entries.reverse());
   });
   routes.post('/services/:id/rollback', async (request, response) => {
-    const number = readNumber(query(request, 'to'));
-    const version = versionOf(request, 'service');
-    const cluster = await managedCluster(host, request);
-    const { store } = cluster;
-    const service = lookup(store, 'service', pathOf(request, 'id'));
-    if (service.Version.Index !== version) throw swarmError('out-of-sequence', 'update out of sequence');
-    const revisions = store.find('revision', 'service', service.ID);
-    const revision = revisions.find((one) => one.Number === number);
-    if (!revision) {
-      const kept = revisions.map((one) => one.Number).join(', ');
-      throw new ShoalError(
-        'not-found',
-        `service ${service.Spec.Name} has no revision ${number}; available revisions: ${kept}`,
-      );
-    }
-    acceptServiceSpec(store, revision.Spec, service.ID);
-    const author = { by: authorOf(request, cluster), what: `rollback to ${number}` };
-    const update = { rollbackTo: revision.ID };
-    const { changes } = updateServiceChanges(store, service, update, host.clock.now(), idMaker(host), author);
+    const { cluster, changes } = await planServiceRollback(host, request);
     await commit(cluster, changes);
     response.json({ Warnings: null });
+  });
+  routes.post('/services/:id/rollback/plan', async (request, response) => {
+    const { cluster, changes } = await planServiceRollback(host, request);
+    response.json(removalPlanOf(cluster, changes, null));
   });
   routes.get('/stacks/:name/history', async (request, response) => {
     const { store } = await managedCluster(host, request);
@@ -76,19 +62,51 @@ export function historyRoutes(host: ApiHost): Router {
     );
   });
   routes.post('/stacks/:name/rollback', async (request, response) => {
-    const to = readNumber(query(request, 'to'));
-    const { summary } = await commitPlanned(host, request, (cluster) => {
-      const by = authorOf(request, cluster);
-      const options = { by, now: host.clock.now(), newId: idMaker(host) };
-      const planned = rollBackStack(cluster.store, pathOf(request, 'name'), to, options);
-      for (const change of planned.changes) {
-        if (change.kind === 'service' && 'object' in change) checkAllowed(cluster.store, change.object.Spec);
-      }
-      return planned;
-    });
-    response.json(stackSummaryAnswer(summary));
+    response.json(
+      stackSummaryAnswer(await commitStackChanges(host, request, stackRollbackPlanner(host, request))),
+    );
+  });
+  routes.post('/stacks/:name/rollback/plan', async (request, response) => {
+    const plan = stackRollbackPlanner(host, request);
+    const cluster = await managedCluster(host, request);
+    response.json(stackPlanOf(cluster, plan(cluster)));
   });
   return routes;
+}
+
+async function planServiceRollback(host: ApiHost, request: Request) {
+  const number = readNumber(query(request, 'to'));
+  const version = versionOf(request, 'service');
+  const cluster = await managedCluster(host, request);
+  const { store } = cluster;
+  const service = lookup(store, 'service', pathOf(request, 'id'));
+  if (service.Version.Index !== version) throw swarmError('out-of-sequence', 'update out of sequence');
+  const revisions = store.find('revision', 'service', service.ID);
+  const revision = revisions.find((one) => one.Number === number);
+  if (!revision) {
+    const kept = revisions.map((one) => one.Number).join(', ');
+    throw new ShoalError(
+      'not-found',
+      `service ${service.Spec.Name} has no revision ${number}; available revisions: ${kept}`,
+    );
+  }
+  acceptServiceSpec(store, revision.Spec, service.ID);
+  const author = { by: authorOf(request, cluster), what: `rollback to ${number}` };
+  const update = { rollbackTo: revision.ID };
+  const { changes } = updateServiceChanges(store, service, update, host.clock.now(), idMaker(host), author);
+  return { cluster, changes };
+}
+
+function stackRollbackPlanner(host: ApiHost, request: Request): (cluster: ManagedCluster) => StackChanges {
+  const to = readNumber(query(request, 'to'));
+  return (cluster) => {
+    const options = { by: authorOf(request, cluster), now: host.clock.now(), newId: idMaker(host) };
+    const planned = rollBackStack(cluster.store, pathOf(request, 'name'), to, options);
+    for (const change of planned.changes) {
+      if (change.kind === 'service' && 'object' in change) checkAllowed(cluster.store, change.object.Spec);
+    }
+    return planned;
+  };
 }
 
 function readNumber(text: string): number {

@@ -4,6 +4,7 @@
  */
 
 import { type Request, Router } from 'express';
+import type { RemovalPlan } from '../../../proto/api/services.ts';
 import type { DeployAnswer, StackObjectName, StackSummary } from '../../../proto/api/stacks.ts';
 import { type CompiledStack, checkStackName } from '../../../proto/compose/compose.ts';
 import { type Labels, type ServiceSpec, type Stack, stackLabel } from '../../../proto/objects/objects.ts';
@@ -14,7 +15,7 @@ import type { View } from '../../model/view.ts';
 import { planStack } from '../../stack/plan.ts';
 import { removeStack } from '../../stack/removal.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
-import { planOf, requirePlan } from '../http/plans.ts';
+import { planOf, removalPlanOf, requirePlan } from '../http/plans.ts';
 import { commitPlanned } from '../http/replanning.ts';
 import { authorOf, idMaker, jsonBody, managedCluster, pathOf, query } from '../http/request.ts';
 import {
@@ -52,6 +53,10 @@ export function stackRoutes(host: ApiHost): Router {
     const planned = plan(cluster);
     response.json({ ...planned.answer, ...planOf(cluster, planned.changes, planned.answer) });
   });
+  routes.post('/stacks/:name/remove/plan', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    response.json(stackPlanOf(cluster, removeStack(cluster.store, pathOf(request, 'name'))));
+  });
   routes.delete('/stacks/:name', async (request, response) => {
     response.json(stackSummaryAnswer(await remove(host, request)));
   });
@@ -79,13 +84,41 @@ async function deploy(host: ApiHost, request: Request): Promise<DeployAnswer> {
  */
 async function remove(host: ApiHost, request: Request): Promise<StackSummary> {
   const name = pathOf(request, 'name');
-  const { summary: first } = await commitPlanned(host, request, ({ store }) => removeStack(store, name));
+  const first = await commitStackChanges(host, request, ({ store }) => removeStack(store, name));
+  // What was added since is not part of the plan.
+  if (query(request, 'planVersion') !== '') return first;
   const { summary: rest } = await commitPlanned(host, request, ({ store }) =>
     !stackObject(store, name) && hasParts(store, name)
       ? removeStack(store, name)
       : { changes: [], summary: undefined },
   );
   return { ...first, removed: [...first.removed, ...(rest?.removed ?? [])] };
+}
+
+export interface StackChanges {
+  readonly changes: readonly Change[];
+  readonly summary: StackSummary;
+}
+
+/** The response that shows what a rollback or removal would do. */
+export function stackPlanOf(cluster: ManagedCluster, { changes, summary }: StackChanges): RemovalPlan {
+  const answer = stackSummaryAnswer(summary);
+  return { ...answer, ...removalPlanOf(cluster, changes, answer) };
+}
+
+/** Commits a rollback or removal. With planVersion it does so only when the changes are still those of that plan. */
+export async function commitStackChanges(
+  host: ApiHost,
+  request: Request,
+  plan: (cluster: ManagedCluster) => StackChanges,
+): Promise<StackSummary> {
+  const version = query(request, 'planVersion');
+  const { summary } = await commitPlanned(host, request, (cluster) => {
+    const planned = plan(cluster);
+    if (version !== '') requirePlan(stackPlanOf(cluster, planned), version, 'try');
+    return planned;
+  });
+  return summary;
 }
 
 interface PlannedDeploy {

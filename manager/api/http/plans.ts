@@ -1,14 +1,16 @@
 /** Plans: what a change would do, and a version by which a later deploy can require that it still does the same. */
 
 import { createHash } from 'node:crypto';
-import type { Plan, ServicePreview } from '../../../proto/api/services.ts';
+import type { Plan, RemovalPlan, ServicePreview } from '../../../proto/api/services.ts';
 import type { SecretId } from '../../../proto/objects/ids.ts';
-import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Change } from '../../model/change.ts';
 import { withVersions } from '../../model/services/config-secret-versions.ts';
 import { differencesOf } from '../../model/services/spec-diff.ts';
 import type { View } from '../../model/view.ts';
+import { volumeNamed } from '../../model/volumes/claims.ts';
 import { withIds } from '../../stack/references.ts';
 import type { ManagedCluster } from '../api-host.ts';
 
@@ -19,13 +21,50 @@ const versionLength = 16;
  * proposal of the changes would end with.
  */
 export function planOf(cluster: ManagedCluster, changes: readonly Change[], shown: unknown): Plan {
-  const previews = changes.length === 0 ? [] : cluster.preview(changes);
-  const Services = previews.map((one) => ({ ...one, Differences: differences(cluster.store, one, changes) }));
+  const Services = plannedServices(cluster, changes);
   const stable = Services.map(({ Replaced, Started, ...rest }) => ({
     ...rest,
     Replaced: Replaced.map(({ Task, Reason }) => [Task, Reason]),
     Started: Started.map(({ Task, Reason }) => [Task, Reason]),
   }));
+  return { Version: planVersion(cluster.store, changes, shown, stable), Services };
+}
+
+/**
+ * As planOf, for a rollback or removal. Its version does not depend on tasks: these are needed most while tasks crash
+ * or an update replaces them, and such a plan would be out of date before it could be confirmed.
+ */
+export function removalPlanOf(
+  cluster: ManagedCluster,
+  changes: readonly Change[],
+  shown: unknown,
+): RemovalPlan {
+  const { store } = cluster;
+  const removals = changes.filter((change) => change.op === 'remove');
+  const services = removals.flatMap(({ kind, id }) =>
+    kind === 'service' ? [store.get('service', id)!] : [],
+  );
+  const KeptVolumes = [...new Set(services.flatMap((service) => volumeNames(store, service)))].map((Name) => {
+    const node = volumeNamed(store, Name)?.Hostname;
+    return { Name, ...(node && { Node: node }) };
+  });
+  const Services = plannedServices(cluster, changes);
+  return { Version: planVersion(store, changes, shown, removals), Services, KeptVolumes };
+}
+
+function volumeNames(view: View, { ID, Spec }: Service): string[] {
+  const slots = [1, ...view.find('task', 'service', ID).flatMap(({ Slot }) => Slot ?? [])];
+  return volumeMountsOf(Spec, ID).flatMap(({ scope, nameIn }) =>
+    (scope === 'slot' ? slots : [1]).map(nameIn),
+  );
+}
+
+function plannedServices(cluster: ManagedCluster, changes: readonly Change[]): Plan['Services'] {
+  const previews = changes.length === 0 ? [] : cluster.preview(changes);
+  return previews.map((one) => ({ ...one, Differences: differences(cluster.store, one, changes) }));
+}
+
+function planVersion(view: View, changes: readonly Change[], shown: unknown, effects: unknown): string {
   const specs = changes.flatMap((change) =>
     change.kind === 'service' && 'object' in change ? [withoutCredentials(change.object.Spec)] : [],
   );
@@ -33,22 +72,22 @@ export function planOf(cluster: ManagedCluster, changes: readonly Change[], show
   const base = changes.flatMap((change) => {
     if (change.kind !== 'service' || change.op === 'create' || change.op === 'merge') return [];
     const id = change.op === 'update' ? change.object.ID : change.id;
-    return [cluster.store.get('service', id)?.Private.RevisionID];
+    return [view.get('service', id)?.Private.RevisionID];
   });
   // The data of secrets stays out of the version: whoever sees it could test guesses of the data against it.
   const contents = changes.flatMap((change) =>
     change.kind === 'config' && change.op === 'create' ? [change.object.Spec.Data] : [],
   );
-  const digest = createHash('sha256').update(JSON.stringify([shown, stable, specs, base, contents]));
-  return { Version: digest.digest('hex').slice(0, versionLength), Services };
+  const digest = createHash('sha256').update(JSON.stringify([shown, effects, specs, base, contents]));
+  return digest.digest('hex').slice(0, versionLength);
 }
 
 /** Throws 'failed-precondition' when the plan is no longer the one of `version`. */
-export function requirePlan(plan: Plan, version: string): void {
+export function requirePlan(plan: Plan, version: string, verb = 'deploy'): void {
   if (plan.Version === version) return;
   throw new ShoalError(
     'failed-precondition',
-    `plan ${version} is out of date: the cluster or the files have changed since it was shown, and the new plan is ${plan.Version}; check it and deploy again`,
+    `plan ${version} is out of date: the cluster or the files have changed since it was shown, and the new plan is ${plan.Version}; check it and ${verb} again`,
   );
 }
 

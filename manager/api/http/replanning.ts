@@ -33,7 +33,7 @@ export async function commitPlanned<Planned extends { readonly changes: readonly
       if (!hasVersion && attempt < maxAttempts) continue;
       if (error.code !== 'out-of-sequence') throw error;
       const advice = hasVersion
-        ? 'check the new plan and deploy again'
+        ? `check the new plan and ${request.method === 'PUT' ? 'deploy' : 'try'} again`
         : 'try again when the other changes are done';
       throw swarmError(
         error.code,

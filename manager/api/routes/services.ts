@@ -3,7 +3,7 @@
 import { type Request, Router } from 'express';
 import { asSwarmError, swarmError } from '../../../proto/api/http-errors.ts';
 import type { RunsAnswer } from '../../../proto/api/services.ts';
-import type { Service, ServiceMode } from '../../../proto/objects/objects.ts';
+import type { CronRun, Service, ServiceMode } from '../../../proto/objects/objects.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
 import { cronOptions } from '../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -30,7 +30,7 @@ import {
 } from '../http/filters.ts';
 import { lookup } from '../http/lookup.ts';
 import { downNodes, serviceJson, serviceResponse, statusOf, withDefaults } from '../http/object-responses.ts';
-import { planOf } from '../http/plans.ts';
+import { planOf, removalPlanOf, requirePlan } from '../http/plans.ts';
 import {
   apiVersion,
   authorOf,
@@ -112,27 +112,45 @@ export function serviceRoutes(host: ApiHost): Router {
   });
   routes.get('/services/:id/runs', async (request, response) => {
     const { store } = await managedCluster(host, request);
-    response.json(runsOf(lookup(store, 'service', pathOf(request, 'id'))));
+    response.json(runsOf(store, lookup(store, 'service', pathOf(request, 'id'))));
+  });
+  routes.post('/services/:id/remove/plan', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    response.json(removalPlanOf(cluster, removal(cluster.store, request), null));
   });
   routes.delete('/services/:id', async (request, response) => {
     const cluster = await managedCluster(host, request);
-    const service = lookup(cluster.store, 'service', pathOf(request, 'id'));
-    await commit(cluster, [{ op: 'remove', kind: 'service', id: service.ID }]);
+    const changes = removal(cluster.store, request);
+    const version = query(request, 'planVersion');
+    if (version !== '') requirePlan(removalPlanOf(cluster, changes, null), version, 'try');
+    await commit(cluster, changes);
     response.status(200).end();
   });
   return routes;
+}
+
+function removal(view: View, request: Request): Change[] {
+  return [{ op: 'remove', kind: 'service', id: lookup(view, 'service', pathOf(request, 'id')).ID }];
 }
 
 /**
  * The schedule of a job and its runs, newest first. Not part of Docker's API. Throws 'failed-precondition' when it
  * has no schedule.
  */
-function runsOf({ Spec, Private }: Service): RunsAnswer {
+function runsOf(view: View, { ID, Spec, Private }: Service): RunsAnswer {
   const options = cronOptions(Spec.Labels);
   if (options === undefined) {
     throw new ShoalError('failed-precondition', `service ${Spec.Name} has no schedule (label shoal.cron)`);
   }
   const time = (at: number) => new Date(at).toISOString();
+  const tasks = view.find('task', 'service', ID);
+  const taskOf = ({ Iteration }: CronRun) => {
+    const own = tasks.filter(
+      ({ JobIteration }) => Iteration !== undefined && JobIteration?.Index === Iteration,
+    );
+    const task = own.findLast(({ Status }) => ['failed', 'rejected'].includes(Status.State)) ?? own.at(-1);
+    return task && { TaskID: task.ID };
+  };
   return {
     Schedule: options.schedule,
     Timezone: options.timezone,
@@ -143,6 +161,7 @@ function runsOf({ Spec, Private }: Service): RunsAnswer {
       ...(run.StartedAt !== undefined && { StartedAt: time(run.StartedAt) }),
       ...(run.EndedAt !== undefined && { EndedAt: time(run.EndedAt) }),
       ...(run.Iteration !== undefined && { Iteration: run.Iteration }),
+      ...taskOf(run),
       Outcome: run.Outcome,
     })),
   };

@@ -53,7 +53,8 @@ export function explainUpdate(view: View, service: Service, now: number): Reason
   const outdated = active.filter(isDirty);
   // A replacement that is about to start is in the same slot, and no additional task.
   const slots = new Set(active.map(slotKey)).size;
-  const far = `${slots - new Set(outdated.map(slotKey)).size} of ${slots} tasks updated`;
+  const done = current.filter(({ Status }) => Status.State === 'running');
+  const far = `${new Set(done.map(slotKey)).size} of ${slots} tasks updated`;
   const waiting = [...current, ...outdated].find((task) => task.Status.State !== 'running');
   if (waiting) return cause(`${far}; task ${waiting.ID}: ${reasonOf(view, waiting, now)}`);
   const { delayMs, monitorMs } = updateTimes(service);

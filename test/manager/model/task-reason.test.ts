@@ -160,6 +160,7 @@ describe('manager/model/task-reason', () => {
     assert.ok(text().startsWith('0 of 2 tasks updated'), text());
     assert.ok(text().includes(`task ${next.ID}: waiting for `), text());
     world.run();
+    assert.ok(text().startsWith('1 of 2 tasks updated'), text());
     const at = (afterMs: number) => new Date(world.now + afterMs).toISOString();
     assert.ok(text().endsWith(`the next task follows after the update delay, at ${at(10_000)}`), text());
     world.pass(10_000).run();

@@ -1,12 +1,15 @@
 /** The dialog in which an action is confirmed. It shows the command line that does the same, and errors. */
 import { signal } from '@preact/signals';
-import type { VNode } from 'preact';
+import type { RefObject, VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { messageOf } from '../../../../proto/runtime/errors.ts';
 import { delay } from '../data/clock.ts';
 import { mayDeploy } from '../data/cluster.ts';
 import { shellLine } from '../data/text.ts';
 import { CommandLine, type Parent, Problem } from '../parts/elements.tsx';
+
+const textFields =
+  'textarea, input:not([type=checkbox], [type=radio], [type=number], [type=file], [readonly])';
 
 export const openDialog = signal<VNode | undefined>(undefined);
 /** The result of the last action. */
@@ -55,11 +58,50 @@ interface Props extends Parent {
   onBack?: (() => void) | undefined;
 }
 
+/**
+ * Asks before the dialog or the page is closed with typed text in it. Going to another view leaves the dialog open.
+ * Returns the dialog's handlers, and `close`, which does not ask.
+ */
+function useClosing(dialog: RefObject<HTMLDialogElement>) {
+  const atFirst = useRef<string[]>([]);
+  const isDecided = useRef(false);
+  const texts = () =>
+    [...(dialog.current?.querySelectorAll<HTMLInputElement>(textFields) ?? [])].map(({ value }) => value);
+  const hasTypedText = () => texts().some((text) => text !== '' && !atFirst.current.includes(text));
+  const mayClose = () => {
+    isDecided.current ||= !hasTypedText() || confirm('Discard the text that you have entered?');
+    return isDecided.current;
+  };
+  useLayoutEffect(() => {
+    atFirst.current = texts();
+    dialog.current?.showModal();
+    const warn = (event: Event) => hasTypedText() && event.preventDefault();
+    addEventListener('beforeunload', warn);
+    return () => removeEventListener('beforeunload', warn);
+  }, []);
+  return {
+    close: () => {
+      isDecided.current = true;
+      dialog.current?.close();
+    },
+    cancel: () => mayClose() && dialog.current?.close(),
+    onCancel: (event: Event) => {
+      // A file field sends this event too.
+      if (event.target === dialog.current && event.cancelable && !mayClose()) event.preventDefault();
+    },
+    // Browsers don't let a page refuse Esc twice in a row.
+    onClose: () => {
+      if (mayClose()) openDialog.value = undefined;
+      else dialog.current?.showModal();
+    },
+  };
+}
+
 export function Dialog({ title, verb, command, variables = [], run, onBack, children }: Props) {
   const dialog = useRef<HTMLDialogElement>(null);
   const [error, setError] = useState('');
   const [isBusy, setBusy] = useState(false);
-  useLayoutEffect(() => dialog.current?.showModal(), []);
+  const { close, cancel, ...handlers } = useClosing(dialog);
   useLayoutEffect(() => {
     if (error) dialog.current?.querySelector('[role=alert]')?.scrollIntoView();
   }, [error]);
@@ -71,7 +113,7 @@ export function Dialog({ title, verb, command, variables = [], run, onBack, chil
     try {
       const result = await run();
       if (result === undefined) return;
-      dialog.current?.close();
+      close();
       void announce(result);
     } catch (failure) {
       if (dialog.current) setError(messageOf(failure));
@@ -81,13 +123,7 @@ export function Dialog({ title, verb, command, variables = [], run, onBack, chil
     }
   };
   return (
-    <dialog
-      ref={dialog}
-      aria-label={title}
-      onClose={() => {
-        openDialog.value = undefined;
-      }}
-    >
+    <dialog ref={dialog} aria-label={title} {...handlers}>
       <form class="column" onSubmit={submit}>
         <h2>{title}</h2>
         {children}
@@ -101,7 +137,7 @@ export function Dialog({ title, verb, command, variables = [], run, onBack, chil
               Back
             </button>
           )}
-          <button type="button" onClick={() => dialog.current?.close()}>
+          <button type="button" onClick={cancel}>
             Cancel
           </button>
           <button type="submit" class="primary" aria-disabled={isBusy}>

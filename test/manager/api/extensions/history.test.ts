@@ -1,7 +1,8 @@
 /** Histories of services and stacks, and rollbacks. */
 import assert from 'node:assert/strict';
+import type { RemovalPlan } from '../../../../proto/api/services.ts';
 import { stackLabel } from '../../../../proto/objects/objects.ts';
-import { TestApi } from '../host.ts';
+import { TestApi, testTask } from '../host.ts';
 
 interface Entry {
   Number: number;
@@ -64,6 +65,56 @@ describe('api: histories', () => {
     );
     assert.equal((await back('x')).status, 400);
     assert.equal('History' in now, false);
+  });
+
+  describe('plans of rollbacks and removals', () => {
+    const deploy = async (images: Record<string, string>) => {
+      const Mounts = [{ Type: 'volume', Source: 'app_data.{{.Task.Slot}}', Target: '/data' }];
+      const Services = Object.entries(images).map(([Name, Image]) => ({
+        Name,
+        Labels: { [stackLabel]: 'app' },
+        TaskTemplate: { ContainerSpec: { Image, ...(Name === 'db' && { Mounts }) } },
+      }));
+      const answer = await api.put('/stacks/app', {
+        Source: Object.values(images).join(),
+        Compiled: { Services },
+      });
+      assert.equal(answer.status, 200, answer.text);
+    };
+    const images = () =>
+      api.host.store.list('service').map(({ Spec }) => Spec.TaskTemplate.ContainerSpec.Image);
+    const cases = [
+      ['/services/db/remove/plan', 'DELETE', '/services/db?', ['remove db'], ['web:2']],
+      ['/stacks/app/remove/plan', 'DELETE', '/stacks/app?', ['remove web', 'remove db'], []],
+      [
+        '/stacks/app/rollback/plan?to=1',
+        'POST',
+        '/stacks/app/rollback?to=1&',
+        ['update web', 'remove db'],
+        ['web:1'],
+      ],
+    ] as const;
+    for (const [planPath, method, path, actions, left] of cases) {
+      it(`${planPath} is out of date after a change of a service, but not after a change of its tasks`, async () => {
+        await deploy({ web: 'web:1' });
+        await deploy({ web: 'web:2', db: 'db:1' });
+        const first: RemovalPlan = (await api.post(planPath)).json;
+        assert.deepEqual(
+          first.Services.map(({ Action, Name }) => `${Action} ${Name}`),
+          actions,
+        );
+        assert.deepEqual(first.KeptVolumes, [{ Name: 'app_data.1' }]);
+        await deploy({ web: 'web:2', db: 'db:2' });
+        const refused = await api.send(method, `${path}planVersion=${first.Version}`);
+        assert.match(refused.json.message, /is out of date/);
+        assert.deepEqual(images().sort(), ['db:2', 'web:2']);
+        const { Version } = (await api.post(planPath)).json;
+        for (const { ID } of api.host.store.list('service'))
+          api.host.apply([{ op: 'create', kind: 'task', object: testTask(api.host, ID, { Slot: 1 }) }]);
+        assert.equal((await api.send(method, `${path}planVersion=${Version}`)).status, 200);
+        assert.deepEqual(images(), left);
+      });
+    }
   });
 
   it('do not contain credentials', async () => {
