@@ -36,7 +36,7 @@ import { formatFailure } from './daemon/service/log-lines.ts';
 import { setProcessName } from './daemon/service/process-name.ts';
 import { takeReadyNotifier, writesToJournal } from './daemon/service/systemd.ts';
 import { findShutdownReason } from './daemon/shutdown-reason.ts';
-import { proxyAdvice, proxyVariableOf } from './proxy-settings.ts';
+import { proxyVariableAdvice, proxyVariableOf } from './proxy-settings.ts';
 import { realClock, realRandom } from './runtime.ts';
 import { UsageError } from './usage-error.ts';
 
@@ -103,7 +103,7 @@ async function run(flags: Flags): Promise<void> {
   const log = realLog(flags.logLevel, flags.logFormat);
   endOnFault(log);
   const proxyVariable = proxyVariableOf(process.env);
-  if (proxyVariable) log.info({}, `${proxyVariable} ${proxyAdvice}`);
+  if (proxyVariable) log.info({}, `${proxyVariable} ${proxyVariableAdvice}`);
   const tls = tlsOf(flags);
   const apiOptions = apiOptionsOf(flags, log);
   const dataDir = resolve(flags.dataDir);

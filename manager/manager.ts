@@ -7,6 +7,7 @@
  */
 
 import pLimit from 'p-limit';
+import type { Problem } from '../proto/api/problems.ts';
 import { type BackupFacts, sealBackup } from '../proto/backup/backup-file.ts';
 import type { NodeId } from '../proto/objects/ids.ts';
 import { sameValue } from '../proto/objects/spec-normalization.ts';
@@ -26,6 +27,8 @@ import { refuseReplaced } from './leader/role-manager.ts';
 import { otherMembers } from './leader/upgrade-step.ts';
 import { type ApplyResult, type Change, type Entry, encodeEntry } from './model/change.ts';
 import { requireFeatures, requireManagerRelease } from './model/feature-version.ts';
+import type { Post } from './notifications/http-post.ts';
+import { Notifier } from './notifications/notifications.ts';
 import { createRaftNode } from './raft/node-factory.ts';
 import type {
   Member,
@@ -56,6 +59,10 @@ export interface ManagerOptions extends KeySealerOptions, LeaderSettings {
   readonly store?: Store;
   /** How certificates are issued and read; with the cluster's key when absent. */
   readonly authority?: Authority;
+  /** Sends requests to webhooks. A manager without it, such as one that verifies a backup, notifies nobody. */
+  readonly post?: Post;
+  /** The problems that webhooks are told of. */
+  readonly listProblems?: () => readonly Problem[];
   /** Raft's settings where they are not the defaults; see RaftNodeOptions. */
   readonly tuning?: {
     readonly tickMs?: number;
@@ -80,6 +87,7 @@ export class Manager {
   readonly raft: RaftNode;
   readonly certificates: CertificateIssuer;
   readonly nodeId: NodeId;
+  readonly notifier: Notifier | undefined;
   readonly #options: ManagerOptions;
   readonly #keySealer: KeySealer;
   readonly #leadership: Leadership;
@@ -114,6 +122,17 @@ export class Manager {
       sealedBackup,
       selfNodeId: this.nodeId,
     });
+    this.notifier =
+      options.post &&
+      new Notifier({
+        ...options,
+        post: options.post,
+        store,
+        problems: options.listProblems ?? (() => []),
+        raftStatus: () => raft.status(),
+        leading: () => this.leading(),
+        propose: (changes) => this.propose(changes),
+      });
     const stopStore = store.onCommit(() => this.#keySealer.update());
     const stopRaft = raft.onChange((status) => this.#onRaft(status));
     this.#stopWatching = () => {
@@ -353,6 +372,7 @@ export class Manager {
     }
     this.#stopped = true;
     this.#stopWatching();
+    this.notifier?.stop();
     this.#leadership.stop();
     await this.#keySealer.stop();
     await this.raft.stop();

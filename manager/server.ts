@@ -24,6 +24,7 @@ import { Manager, type ManagerOptions } from './manager.ts';
 import type { Metrics } from './metrics.ts';
 import { featureVersionOf } from './model/feature-version.ts';
 import { timeoutFactorOf } from './model/timeout-factor.ts';
+import { httpPost } from './notifications/http-post.ts';
 import { clusterForApi } from './port/cluster-for-api.ts';
 import { type ManagerStart, raftStart, type StartOptions } from './port/membership.ts';
 import type { PortContext } from './port/port-context.ts';
@@ -148,6 +149,7 @@ export class ManagerServer {
         observeConvergence: (tookMs) => metrics.observeConvergence(tookMs),
         isBehind: () => admission.isBehind(),
         mayLeave: (nodeId) => (created ? created.#context.copies.mayLeave(nodeId) : false),
+        post: httpPost(process.env),
         probeHost: tcpProbe(clock),
         clockReader: clockReader(() => current.identity, clock),
       });

@@ -77,6 +77,7 @@ const managerMayImport: Record<string, string[]> = {
   exec: ['model'],
   usage: ['model'],
   images: ['model'],
+  notifications: ['model'],
   maintenance: ['model', 'ca'],
   api: ['model', 'store', 'stack', 'ca', 'logs', 'exec'],
 };
@@ -136,6 +137,7 @@ const pureFiles = [
   /^manager\/(raft\/core|model|orchestrator|scheduler|allocator|stack)\//,
   /^manager\/api\/access\/(route-rights|authentication|target-check|filtered-store)\.ts$/,
   /\/volumes\/(operations\/(cleanup-plan|move-targets)|backups\/backup-(scheduler|figures)|archive-plan|restore-plan|copy-names|image-nodes)\.ts$/,
+  /\/notifications\/(formats|lost-quorum|new-webhook)\.ts$/,
   /^manager\/images\/(disk-reserve|leases)\.ts$/,
   /^proto\/images\/(cluster-images|manifest|references)\.ts$/,
   /^manager\/leader\/(wake-queue|clock-step-detector|upgrade-step)\.ts$/,

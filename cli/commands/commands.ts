@@ -21,6 +21,7 @@ import { addDoctor } from './doctor.ts';
 import { addImageCommands } from './image/image.ts';
 import { addNetworkCommands } from './network.ts';
 import { addNodeCommands } from './node.ts';
+import { addNotifyCommands } from './notify.ts';
 import { addSecretConfigCommands } from './secret-config.ts';
 import { addServiceCommands } from './service/service.ts';
 import { addTaskCommands } from './service/why.ts';
@@ -65,6 +66,7 @@ export function makeProgram(): Command {
   addImportCommand(program, context);
   addSystemCommands(program, context);
   addDoctor(program, context);
+  addNotifyCommands(program, context);
   addDashboardCommand(program, context);
   addCompletionCommands(program, context);
   program

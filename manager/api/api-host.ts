@@ -5,6 +5,7 @@
 
 import type { Duplex } from 'node:stream';
 import type { ListedImage } from '../../proto/api/images.ts';
+import type { Delivery } from '../../proto/api/notifications.ts';
 import type { ServicePreview } from '../../proto/api/services.ts';
 import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../proto/generated/shoal/v1/EndpointsQuestion.ts';
@@ -28,6 +29,7 @@ import type { TaskExec } from '../exec/task-exec.ts';
 import type { LogEntry } from '../logs/log-cursor.ts';
 import type { LogQuery } from '../logs/reader.ts';
 import type { Change } from '../model/change.ts';
+import type { Webhook } from '../model/kinds/webhooks.ts';
 import type { View } from '../model/view.ts';
 import type { Store } from '../store/store.ts';
 
@@ -170,6 +172,8 @@ export interface ManagedCluster {
     replicate(blobs: readonly ImageBlob[], signal: AbortSignal): Promise<void>;
     countCopies(): Promise<(image: Image) => NonNullable<ListedImage['Copies']>>;
   };
+  /** Sends a test message from this manager. */
+  testWebhook(webhook: Webhook): Promise<Delivery>;
   /** Processor and memory that these services or nodes used together in the last hour, from the leader. */
   usage(ids: string[]): Promise<UsageHistoryResponse>;
   /**

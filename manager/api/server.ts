@@ -43,6 +43,7 @@ import { importRoutes } from './extensions/imports.ts';
 import { maintenanceRoutes } from './extensions/maintenance.ts';
 import { networkEndpointRoutes } from './extensions/network-endpoints.ts';
 import { networkTraceRoutes } from './extensions/network-trace.ts';
+import { notificationRoutes } from './extensions/notifications/notifications.ts';
 import { overviewRoutes } from './extensions/overview/overview.ts';
 import { usageRoutes } from './extensions/overview/usage.ts';
 import { stackRoutes } from './extensions/stacks.ts';
@@ -215,6 +216,7 @@ export function createApp(
     stackRoutes,
     volumeRoutes,
     imageRoutes,
+    notificationRoutes,
     auditRoutes,
   ];
   for (const routes of resources) app.use(routes(host));

@@ -6,6 +6,7 @@ import type { StoredKind, TableIndex } from './kinds/kind.ts';
 import { revision, service, task } from './kinds/services.ts';
 import { config, network, secret, stack } from './kinds/stacks.ts';
 import { volume } from './kinds/volumes.ts';
+import { webhook } from './kinds/webhooks.ts';
 
 export { modeName, slotKey, volumeKey } from './kinds/services.ts';
 export type { TableIndex };
@@ -24,6 +25,7 @@ const declared = {
   user,
   volume,
   image,
+  webhook,
 };
 
 export type Kind = keyof typeof declared;

@@ -47,6 +47,7 @@ export function clusterForApi(context: PortContext): ManagedCluster {
       expect: (operationId, connected) => context.transfers.expect(operationId, connected),
     },
     images: imagesForApi(context),
+    testWebhook: (webhook) => manager.notifier!.test(webhook),
     logs: (request, signal) => readLogs(logsOfLeader(context), request, signal, clock),
   };
 }

@@ -21,6 +21,7 @@ export type ConfigId = Id<'config'>;
 export type UserId = Id<'user'>;
 export type VolumeId = Id<'volume'>;
 export type ImageId = Id<'image'>;
+export type WebhookId = Id<'webhook'>;
 
 /** Creates new identifiers; given to code that must not use random numbers itself. */
 export type NewId = <I extends Id<string>>() => I;

@@ -31,6 +31,8 @@ export class ManagerGroup {
   readonly seats: GroupSeat[] = [];
   /** Addresses that are disconnected in both directions. */
   readonly cut = new Set<string>();
+  /** Options for every manager that starts. */
+  options: Partial<ManagerOptions> = {};
   readonly #tuning: ManagerOptions['tuning'];
 
   constructor(tuning: ManagerOptions['tuning'] = {}) {
@@ -89,6 +91,7 @@ export class ManagerGroup {
           seat.failure = error;
         },
         tuning: this.#tuning,
+        ...this.options,
         ...options,
       } as ManagerOptions),
     );

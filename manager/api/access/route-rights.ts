@@ -137,6 +137,11 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'POST /users/:name/renew': 'admin',
   'DELETE /users/:name': 'admin',
   'GET /audit': 'admin',
+
+  'GET /swarm/webhooks': 'admin',
+  'POST /swarm/webhooks': 'admin',
+  'POST /swarm/webhooks/test': 'admin',
+  'DELETE /swarm/webhooks/:name': 'admin',
 };
 
 /** Parameters have no # and no backslash, with which express would read another path than the one checked here. */
@@ -194,7 +199,8 @@ export function isChange(method: string, path: string): boolean {
   if (['GET', 'HEAD', 'OPTIONS'].includes(method)) return false;
   if (/^\/nodes\/[^/]+\/prune-images\/?$/.test(path)) return true;
   // These only change the store, and their records are in their log entries.
-  if (/^\/((services|stacks|secrets|configs|nodes|users)\/|swarm\/images)/.test(path)) return false;
+  if (/^\/((services|stacks|secrets|configs|nodes|users)\/|swarm\/(images|webhooks))/.test(path))
+    return false;
   return !/^\/(exec\/[^/]+\/(start|resize)|containers\/[^/]+\/(resize|wait)|auth|swarm\/volumes\/(host-paths|of-images))$/.test(
     path,
   );

@@ -280,6 +280,7 @@ export class TestHost implements ApiHost {
         expect: () => () => {},
       },
       images: imagesForApi({ blobs, copies: new BlobCopies(blobs) }),
+      testWebhook: () => assert.fail('this host sends no notifications'),
       usage: async (ids) => ({ ...this.usage.read(ids, this.clock.monotonicMs()), period_ms: 60_000 }),
       dataPlanes: {
         programmed: () => (this.refusal ? Promise.reject(this.refusal) : Promise.resolve(this.programmed)),

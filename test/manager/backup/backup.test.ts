@@ -8,6 +8,7 @@ import { verifyBackup } from '../../../manager/backup-verification.ts';
 import { bootstrapCluster } from '../../../manager/ca/bootstrap.ts';
 import { Dispatcher } from '../../../manager/dispatcher/dispatcher.ts';
 import type { Change } from '../../../manager/model/change.ts';
+import { raiseFeatureVersion } from '../../../manager/model/feature-version.ts';
 import { createServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import { kinds } from '../../../manager/model/tables.ts';
 import { openKeyFile } from '../../../manager/raft/log/key-file.ts';
@@ -31,6 +32,7 @@ import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
 import { oldFormats, placeOldFormat } from '../formats/formats.ts';
+import { testProblem, testWebhook } from '../notifications/examples.ts';
 import { makeNode, makeSpec } from '../orchestrator/world/objects.ts';
 import { contentsOf, writtenAnew } from '../store/snapshot-contents.ts';
 
@@ -240,6 +242,22 @@ describe('backup: restored', function () {
     const found = await verifyBackup(await makeBackup(), context);
     assert.deepEqual(found.faults, []);
     assert.deepEqual([found.services, found.counts.node], [['web'], 3]);
+  });
+
+  it('keeps webhooks with their URLs and with what they were told', async () => {
+    const object = { ...testWebhook('ops'), Announced: [testProblem('web')] };
+    const plain = await makeBackup();
+    const store = new Store();
+    store.restore(39, plain.state);
+    store.applyEntry(40, { now, changes: raiseFeatureVersion(store, []) });
+    store.applyEntry(41, { now, changes: [{ op: 'create', kind: 'webhook', object }] });
+    const backup = await openBackup(await seal({ ...plain, state: store.snapshot() }), key);
+    const found = await verifyBackup(backup, context);
+    assert.deepEqual([found.faults, found.counts.webhook], [[], 1]);
+    const copy = new Store();
+    copy.restore(backup.facts.index, backup.state);
+    const { Private, Announced } = copy.find('webhook', 'name', 'ops')[0]!;
+    assert.deepEqual([Private, Announced], [object.Private, object.Announced]);
   });
 
   for (const version of oldFormats) {

@@ -19,6 +19,7 @@ import { Store } from '../../../manager/store/store.ts';
 import type { User } from '../../../proto/objects/access.ts';
 import type { Cluster } from '../../../proto/objects/objects.ts';
 import { linkVersions } from '../../../proto/rpc/link-version.ts';
+import { testWebhook } from '../notifications/examples.ts';
 import { testUser } from './test-user.ts';
 
 const member = (nodeId: string, linkVersion?: number) => ({ nodeId, address: `${nodeId}:2377`, linkVersion });
@@ -83,6 +84,21 @@ describe('manager/model/feature-version', () => {
     requireFeatures(upgraded(store), [change], others);
     assert.ok(apply(store, change).ok);
     assert.equal(listUsers(store).length, 1_001);
+  });
+
+  it('stores webhooks only when it is raised, and names the managers to upgrade until then', () => {
+    const store = olderStore();
+    const change = { op: 'create', kind: 'webhook', object: testWebhook('ops') } as const;
+    assert.throws(
+      () => requireFeatures(store, [change], () => [member('m2', 1)]),
+      /this webhook can't be stored until all managers run Shoal 0\.3\.0 or newer: upgrade m2/,
+    );
+    assert.equal(apply(store, change).ok, false);
+    assert.ok(!(unpackMultiple(store.snapshot()) as unknown[]).includes('webhook'));
+    assert.ok(apply(upgraded(store), change).ok);
+    const copy = new Store();
+    copy.restore(store.index, store.snapshot());
+    assert.deepEqual(copy.find('webhook', 'name', 'ops'), store.list('webhook'));
   });
 
   it('admits older managers only until it is raised', () => {

@@ -1,0 +1,101 @@
+/** Writes a notification as the headers and body of a request: as JSON, for Slack or for ntfy. Pure. */
+import type { Notification, WebhookFormat } from '../../proto/api/notifications.ts';
+import { objectText, type Problem } from '../../proto/api/problems.ts';
+import { cut } from './plan.ts';
+
+export interface Payload {
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: string;
+}
+
+/** Slack refuses a section of more than 3,000 characters. */
+const slackBytes = 3_000;
+/** ntfy turns a message of more than 4,096 bytes into an attachment. */
+const ntfyBytes = 4_000;
+/** Kept free for the line that counts the problems that don't fit. */
+const lastLineBytes = 100;
+const json = { 'Content-Type': 'application/json' };
+
+export function payloadOf(format: WebhookFormat, message: Notification): Payload {
+  if (format === 'json') return { headers: json, body: JSON.stringify(message) };
+  return format === 'slack' ? forSlack(message) : forNtfy(message);
+}
+
+function forSlack(message: Notification): Payload {
+  const escaped = (text: string) => text.replace(/&/g, '&amp;').replace(/</g, '&lt;').replace(/>/g, '&gt;');
+  const plain = (text: string) => ({ type: 'plain_text', text, emoji: false });
+  const title = titleOf(message);
+  const blocks = [
+    { type: 'header', text: plain(title) },
+    { type: 'section', text: plain(fitted(message, slackBytes, escaped)) },
+  ];
+  const body = { text: title, blocks, mrkdwn: false, unfurl_links: false, unfurl_media: false };
+  return { headers: json, body: JSON.stringify(body) };
+}
+
+function forNtfy(message: Notification): Payload {
+  const isBad = message.Began.length > 0;
+  const headers = {
+    'Content-Type': 'text/plain; charset=utf-8',
+    Title: titleOf(message),
+    Priority: isBad ? 'high' : 'default',
+    Tags: isBad ? 'warning' : 'white_check_mark',
+  };
+  return { headers, body: fitted(message, ntfyBytes, (text) => text) };
+}
+
+/** It has only characters that mean nothing in a header or in Slack, whose headings have at most 150. */
+function titleOf({ Type, Began, Ended, Omitted }: Notification): string {
+  const safe = (name: string) => withoutLinks(name.replace(/[^\w .:/-]/g, '_')).slice(0, 48);
+  const part = (problems: readonly Problem[], count: number, what: string) => {
+    if (count === 0) return [];
+    const [only] = count === 1 ? problems : [];
+    return only ? `problem of ${safe(objectText(only.Object))} ${what}` : `${count} problems ${what}`;
+  };
+  const parts = [part(Began, Began.length + Omitted, 'began'), part(Ended, Ended.length, 'ended')].flat();
+  return `Shoal: ${Type === 'test' ? 'test' : parts.join(', ')}`;
+}
+
+/** As many paragraphs as fit into `maxBytes`, and the number of the other problems. */
+function fitted(message: Notification, maxBytes: number, escaped: (text: string) => string): string {
+  const { Type, Cluster, Manager, Began, Ended, Omitted } = message;
+  const sender = escaped(`Sent by manager ${line(Manager, 64)} of cluster ${Cluster.ID}.`);
+  if (Type === 'test') return `This is a test. The cluster's problems will be reported here.\n\n${sender}`;
+  const shown: string[] = [];
+  let freeBytes = maxBytes - lastLineBytes - Buffer.byteLength(sender);
+  for (const paragraph of [...Began.map(startText), ...Ended.map(endText)].map(escaped)) {
+    const bytes = Buffer.byteLength(paragraph) + 2;
+    if (bytes > freeBytes) continue;
+    freeBytes -= bytes;
+    shown.push(paragraph);
+  }
+  const more = Began.length + Ended.length + Omitted - shown.length;
+  const rest = more > 0 ? [`${more} more not shown. "shoal doctor" lists the current problems.`] : [];
+  return [...shown, ...rest, sender].join('\n\n');
+}
+
+function startText({ Object: object, Cause, Since, Remedies }: Problem): string {
+  return [
+    `Problem: ${line(objectText(object), 100)}: ${line(Cause, 500)}`,
+    `Since ${timeText(Since)}`,
+    ...Remedies.slice(0, 3).map((remedy) => `→ ${line(remedy, 300)}`),
+  ].join('\n');
+}
+
+function endText({ Object: object, Cause, Since }: Problem): string {
+  return `Ended: ${line(objectText(object), 100)}: ${line(Cause, 150)} (began ${timeText(Since)})`;
+}
+
+function timeText(time: string): string {
+  return time.replace(/^(.{10})T(.{8}).*Z$/, '$1 $2 UTC');
+}
+
+/** Users' text gets no line of its own, on which it could pass for a remedy or another problem. */
+function line(text: string, length: number): string {
+  return cut(withoutLinks(text.replace(/[\s\p{Cc}\p{Cf}]+/gu, ' ').trim()), length);
+}
+
+/** The apps of Slack and ntfy show a URL as a link even in plain text. */
+function withoutLinks(text: string): string {
+  return text.replace(/:\/\//g, '[:]//').replace(/\b(www)\./gi, '$1[.]');
+}

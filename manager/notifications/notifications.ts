@@ -1,0 +1,171 @@
+/**
+ * Tells webhooks when problems begin and end. In: the stored webhooks, the list of problems and Raft's status. Out:
+ * requests, and the record of what was sent. It runs on every manager: the leader reports the list, and each manager
+ * its own loss of the quorum. Without webhooks it has no timer.
+ */
+import type { Delivery, Notification } from '../../proto/api/notifications.ts';
+import type { Problem } from '../../proto/api/problems.ts';
+import { type NodeId, newId } from '../../proto/objects/ids.ts';
+import { type Clock, type Log, type Random, type Timer, withTimeout } from '../../proto/runtime/runtime.ts';
+import type { Propose } from '../model/change.ts';
+import type { Webhook } from '../model/kinds/webhooks.ts';
+import type { View } from '../model/view.ts';
+import { Announcer, type AnnouncerOptions } from './announcer.ts';
+import { payloadOf } from './formats.ts';
+import type { Post } from './http-post.ts';
+import { hostnameOf, lostQuorum, type QuorumStatus } from './lost-quorum.ts';
+import type { Plan } from './plan.ts';
+import { QuorumRecord, type RecordDisk } from './quorum-record.ts';
+
+const checkMs = 2_000;
+const requestTimeoutMs = 10_000;
+
+export interface NotifierOptions {
+  readonly store: View & { onCommit(listener: () => void): () => void };
+  readonly nodeId: NodeId;
+  readonly problems: () => readonly Problem[];
+  readonly raftStatus: () => QuorumStatus;
+  /** The same object for as long as this manager leads without interruption; undefined while it does not lead. */
+  readonly leading: () => object | undefined;
+  readonly propose: Propose;
+  readonly post: Post;
+  readonly disk: RecordDisk;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+}
+
+export class Notifier {
+  readonly #options: NotifierOptions;
+  readonly #stopping = new AbortController();
+  readonly #stopWatching: () => void;
+  #webhookCount = 0;
+  #timer: Timer | undefined;
+  #ofLeader: { readonly leader: object; readonly announcer: Announcer } | undefined;
+  #ofQuorum: Announcer | undefined;
+  #leaderlessSince: string | undefined;
+
+  constructor(options: NotifierOptions) {
+    this.#options = options;
+    this.#stopWatching = options.store.onCommit(() => this.#followStore());
+    this.#followStore();
+  }
+
+  stop(): void {
+    this.#stopWatching();
+    this.#timer?.cancel();
+    this.#stopping.abort();
+  }
+
+  /** Sends a test message from this manager, once. */
+  test(webhook: Webhook): Promise<Delivery> {
+    return this.#send(webhook, this.#compose('test', { Began: [], Ended: [], Omitted: 0 }));
+  }
+
+  #followStore(): void {
+    const { store, clock, leading, propose } = this.#options;
+    const before = this.#webhookCount;
+    this.#webhookCount = store.count('webhook');
+    if (this.#webhookCount === before) return;
+    // A disk records that an entry is committed only with the next entry. Without that record, a manager that
+    // restarts and finds no quorum would not apply this change of the webhooks.
+    if (leading()) clock.after(0, () => void propose([]).catch(() => {}));
+    if (before === 0) this.#start();
+    else if (this.#webhookCount === 0) {
+      this.#timer?.cancel();
+      this.#ofLeader = undefined;
+    }
+  }
+
+  #start(): void {
+    const { disk, log, raftStatus, clock } = this.#options;
+    this.#ofQuorum = undefined;
+    this.#leaderlessSince = undefined;
+    const record = new QuorumRecord(disk, log);
+    const announcer = this.#announcer({
+      announced: ({ ID }) => record.get(ID),
+      save: async (webhook, { Announced, ...fields }) => {
+        if (Announced) await record.set(webhook.ID, Announced);
+        if (raftStatus().leader) await this.#merge(webhook, fields).catch(() => {});
+      },
+    });
+    void record.load().then(() => {
+      this.#ofQuorum = announcer;
+    });
+    const check = (): void => {
+      this.#timer = clock.after(checkMs, check);
+      this.#checkList();
+      this.#checkQuorum();
+    };
+    this.#timer = clock.after(checkMs, check);
+  }
+
+  #checkList(): void {
+    const { store, leading, problems } = this.#options;
+    const leader = leading();
+    if (this.#ofLeader?.leader !== leader) this.#ofLeader = undefined;
+    if (!leader) return;
+    this.#ofLeader ??= {
+      leader,
+      announcer: this.#announcer({
+        announced: ({ Announced }) => Announced,
+        save: (webhook, fields) => this.#merge(webhook, fields),
+      }),
+    };
+    this.#ofLeader.announcer.update(store.list('webhook'), problems());
+  }
+
+  #checkQuorum(): void {
+    const { store, nodeId, raftStatus, clock } = this.#options;
+    const status = raftStatus();
+    if (status.leader || status.role === 'removed') this.#leaderlessSince = undefined;
+    else this.#leaderlessSince ??= new Date(clock.now()).toISOString();
+    const problems = this.#leaderlessSince ? [lostQuorum(store, nodeId, status, this.#leaderlessSince)] : [];
+    this.#ofQuorum?.update(store.list('webhook'), problems);
+  }
+
+  #announcer({ announced, save }: Pick<AnnouncerOptions, 'announced' | 'save'>): Announcer {
+    return new Announcer({
+      clock: this.#options.clock,
+      log: this.#options.log,
+      compose: (content) => this.#compose('problems', content),
+      send: async (webhook, message) => {
+        const delivery = await this.#send(webhook, message);
+        // A request that was cut off by the manager's stop says nothing about the webhook.
+        this.#stopping.signal.throwIfAborted();
+        return delivery;
+      },
+      announced,
+      save,
+    });
+  }
+
+  #merge({ ID }: Webhook, fields: Partial<Webhook>): Promise<number> {
+    return this.#options.propose([{ op: 'merge', kind: 'webhook', id: ID, fields }]);
+  }
+
+  #compose(Type: Notification['Type'], content: Plan['content']): Notification {
+    const { store, nodeId, clock, random } = this.#options;
+    const cluster = store.cluster();
+    return {
+      Version: 1,
+      ID: newId(random),
+      Type,
+      Time: new Date(clock.now()).toISOString(),
+      Cluster: { ID: cluster?.ID ?? '', Name: cluster?.Spec.Name ?? '' },
+      Manager: hostnameOf(store, nodeId),
+      ...content,
+    };
+  }
+
+  async #send({ Spec, Private }: Webhook, message: Notification): Promise<Delivery> {
+    const { clock, post } = this.#options;
+    const answer = await withTimeout(
+      { clock, signal: this.#stopping.signal },
+      requestTimeoutMs,
+      'late',
+      (signal) => post(Private.URL, payloadOf(Spec.Format, message), signal),
+    );
+    return { Time: new Date(clock.now()).toISOString(), ...answer };
+  }
+}

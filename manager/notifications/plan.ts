@@ -1,0 +1,108 @@
+/**
+ * Decides when a webhook is told of which problems. In: the problems now, what was seen of them before, what the
+ * webhook was told, and the time. Out: the content of a message, and what the webhook has been told after it. Pure.
+ */
+import type { Notification } from '../../proto/api/notifications.ts';
+import type { Problem } from '../../proto/api/problems.ts';
+import { beganAt } from '../model/stored-time.ts';
+
+const announceAfterMs = 60_000;
+/** Also for an old problem: it may be unplanned only for a moment, or a new leader may be about to correct it. */
+const confirmMs = 4_000;
+/** A problem that returns within this time has not ended. */
+const endAfterMs = 15_000;
+/** A new leader finds some problems only after the nodes have reconnected. */
+const warmUpMs = 30_000;
+/** How long a message waits for more problems that are about to be due. */
+const groupMs = 10_000;
+const maxAnnounced = 500;
+const retryDelaysMs = [5, 10, 20, 40, 80, 160, 300].map((seconds) => seconds * 1000);
+
+export const maxAttempts = retryDelaysMs.length + 1;
+
+/** What a manager has seen of the problems. All times are those of its monotonic clock. */
+export interface Observation {
+  readonly startedMs: number;
+  readonly atMs: number;
+  /** By ID. Planned problems are never due. */
+  readonly present: ReadonlyMap<string, { readonly problem: Problem; readonly dueMs: number | undefined }>;
+  /** When problems have disappeared recently, by ID. */
+  readonly goneMs: ReadonlyMap<string, number>;
+}
+
+export interface Plan {
+  readonly content: Pick<Notification, 'Began' | 'Ended' | 'Omitted'>;
+  readonly announced: readonly Problem[];
+}
+
+/** `Since` is compared with the wall clock only once, so that a step of that clock changes no wait. */
+export function observe(
+  before: Observation | undefined,
+  problems: readonly Problem[],
+  { now, monotonicMs: atMs }: { readonly now: number; readonly monotonicMs: number },
+): Observation {
+  const dueOf = ({ ID, Since, IsPlanned }: Problem): number | undefined => {
+    if (IsPlanned) return undefined;
+    const ageMs = now - beganAt(Date.parse(Since) || now, { now });
+    return before?.present.get(ID)?.dueMs ?? atMs + Math.max(confirmMs, announceAfterMs - ageMs);
+  };
+  const present = new Map(problems.map((problem) => [problem.ID, { problem, dueMs: dueOf(problem) }]));
+  const gone = [
+    ...[...(before?.goneMs ?? [])].filter(([, goneMs]) => atMs - goneMs < 2 * (endAfterMs + groupMs)),
+    ...[...(before?.present.keys() ?? [])].map((id) => [id, atMs] as const),
+  ];
+  const goneMs = new Map(gone.filter(([id]) => !present.has(id)));
+  return { startedMs: before?.startedMs ?? atMs, atMs, present, goneMs };
+}
+
+/** The message that is due for a webhook that was told of `announced`; undefined when there is none. */
+export function planMessage(seen: Observation, announced: readonly Problem[]): Plan | undefined {
+  const known = new Set(announced.map(({ ID }) => ID));
+  const starts = [...seen.present.values()].flatMap(({ problem, dueMs }) =>
+    dueMs === undefined || known.has(problem.ID) ? [] : [{ problem, dueMs }],
+  );
+  const ends = announced
+    .filter(({ ID }) => !seen.present.has(ID))
+    .map((problem) => {
+      const goneMs = seen.goneMs.get(problem.ID) ?? seen.startedMs;
+      return { problem, dueMs: Math.max(goneMs + endAfterMs, seen.startedMs + warmUpMs) };
+    });
+  const times = [...(announced.length < maxAnnounced ? starts : []), ...ends].map(({ dueMs }) => dueMs);
+  const firstMs = times.reduce((first, dueMs) => Math.min(first, dueMs), Infinity);
+  if (firstMs > seen.atMs || times.some((dueMs) => dueMs > seen.atMs && dueMs <= firstMs + groupMs))
+    return undefined;
+
+  const dueOf = (all: typeof starts) =>
+    all.filter(({ dueMs }) => dueMs <= seen.atMs).map((one) => one.problem);
+  const Ended = dueOf(ends);
+  const lasting = announced.filter((problem) => !Ended.includes(problem));
+  const due = dueOf(starts).sort((a, b) => rankOf(a) - rankOf(b));
+  const Began = due.slice(0, maxAnnounced - lasting.length).map(shortened);
+  return {
+    content: { Began, Ended, Omitted: due.length - Began.length },
+    announced: [...lasting, ...Began.map(remembered)],
+  };
+}
+
+/** The wait after a number of failed attempts; undefined after the last attempt. */
+export function retryDelayMs(failures: number): number | undefined {
+  return retryDelaysMs[failures - 1];
+}
+
+/** The problems of the cluster and of nodes come first, because they often cause the others. */
+function rankOf({ Object: { Type } }: Problem): number {
+  return Type === 'cluster' ? 0 : Type === 'node' ? 1 : 2;
+}
+
+function shortened(problem: Problem): Problem {
+  return { ...problem, Cause: cut(problem.Cause, 2_000) };
+}
+
+function remembered({ ID, Kind, Object: object, Cause, Since }: Problem): Problem {
+  return { ID, Kind, Object: object, Cause: cut(Cause, 300), Since, Remedies: [] };
+}
+
+/** At most `length` UTF-16 units of `text`, and no half of a character. */
+export function cut(text: string, length: number): string {
+  return text.length > length ? `${text.slice(0, length - 1).replace(/[\ud800-\udbff]$/, '')}…` : text;
+}

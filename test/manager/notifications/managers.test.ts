@@ -1,0 +1,250 @@
+/** Notifications of real managers in virtual time. The test sets the list of problems and the webhooks' answers. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import type { Post } from '../../../manager/notifications/http-post.ts';
+import type { Notification } from '../../../proto/api/notifications.ts';
+import type { Problem } from '../../../proto/api/problems.ts';
+import { type GroupSeat, ManagerGroup } from '../manager-group.ts';
+import { testProblem, testWebhook } from './examples.ts';
+
+describe('notifications: managers', function () {
+  this.timeout(60_000);
+  let group: ManagerGroup;
+  let problems: Problem[];
+  let listings: number;
+  let sent: (Notification & { url: string })[];
+  let failing: Set<string>;
+
+  const post: Post = async (url, { body }, signal) => {
+    sent.push({ url, ...JSON.parse(body) });
+    if (url === 'silent') await once(signal, 'abort');
+    const IsDelivered = url !== 'silent' && !failing.has(url);
+    return { IsDelivered, Answer: IsDelivered ? '200 OK' : 'refused' };
+  };
+  const add = (name: string) =>
+    group.wait(group.leader().propose([{ op: 'create', kind: 'webhook', object: testWebhook(name) }]));
+  const form = async (count: number, ...webhooks: string[]) => {
+    await group.form(count);
+    for (const name of webhooks) await add(name);
+  };
+  const pass = (seconds: number) => group.clock.run(seconds * 1000);
+  const since = (seconds = 0) => new Date(group.clock.now() + seconds * 1000).toISOString();
+  const begin = (name: string, fields: Partial<Problem> = {}) =>
+    problems.push(testProblem(name, { Since: since(), ...fields }));
+  /** The messages since the last call, such as `+web -db`. */
+  const news = () =>
+    sent
+      .splice(0)
+      .map(({ Began, Ended }) =>
+        [...Began.map(({ ID }) => `+${ID}`), ...Ended.map(({ ID }) => `-${ID}`)].join(' '),
+      );
+  const stored = (name: string) => group.leader().store.find('webhook', 'name', name)[0]!;
+  const leaderSeat = () => group.seats.find(({ manager }) => manager === group.leader())!;
+  const resume = (seat: GroupSeat) => group.start(seat, { kind: 'restart' });
+
+  beforeEach(() => {
+    [problems, sent, listings, failing] = [[], [], 0, new Set()];
+    group = new ManagerGroup();
+    const listProblems = () => {
+      listings += 1;
+      return problems;
+    };
+    group.options = { post, listProblems };
+  });
+  afterEach(() => group.stop());
+
+  it('announces a problem once after a minute, and its end, and writes only then', async () => {
+    await form(3, 'ops');
+    begin('web');
+    await pass(59);
+    assert.deepEqual(news(), []);
+    await pass(4);
+    assert.deepEqual(sent[0]?.Began, problems);
+    assert.deepEqual(sent[0].Cluster, { ID: group.leader().store.cluster()!.ID, Name: 'default' });
+    assert.deepEqual(news(), ['+web']);
+    const { Version, LastSuccess } = stored('ops');
+    assert.equal(LastSuccess?.Answer, '200 OK');
+    problems = [{ ...problems[0]!, Kind: 'crash-loop', Cause: 'another cause', Since: since() }];
+    await pass(70);
+    assert.deepEqual([news(), stored('ops').Version], [[], Version]);
+    problems = [];
+    await pass(20);
+    assert.deepEqual([news(), stored('ops').Announced], [['-web'], []]);
+  });
+
+  it('reads the list only while there are webhooks', async () => {
+    await form(1);
+    await pass(10);
+    assert.equal(listings, 0);
+    await add('ops');
+    await pass(10);
+    await group.wait(group.leader().propose([{ op: 'remove', kind: 'webhook', id: stored('ops').ID }]));
+    await pass(10);
+    assert.equal(listings, 5);
+  });
+
+  it('announces neither short nor planned problems, and no end for one that pauses or becomes planned', async () => {
+    await form(1, 'ops');
+    begin('web');
+    begin('update', { IsPlanned: true });
+    begin('short');
+    await pass(55);
+    problems.pop();
+    await pass(40);
+    assert.deepEqual(news(), ['+web']);
+    problems = [testProblem('update', { Since: since(-95) })];
+    await pass(2);
+    problems = [];
+    await pass(8);
+    begin('web', { IsPlanned: true });
+    await pass(90);
+    assert.deepEqual(news(), []);
+  });
+
+  it('waits a minute for a start time in the future', async () => {
+    await form(1, 'ops');
+    begin('ahead', { Since: since(86_400) });
+    await pass(59);
+    assert.deepEqual(news(), []);
+    await pass(6);
+    assert.deepEqual(news(), ['+ahead']);
+  });
+
+  it('sends one message for a node and 50 services, the node first, and one for their ends', async () => {
+    await form(1, 'ops');
+    for (let number = 0; number < 50; number += 1) {
+      begin(`web${number}`);
+      if (number === 20) begin('h2', { Object: { Type: 'node', ID: 'h2', Name: 'h2' } });
+      await pass(0.15);
+    }
+    await pass(90);
+    while (problems.pop()) await pass(0.15);
+    await pass(30);
+    assert.deepEqual(
+      sent.map(({ Began, Ended }) => [Began.length, Ended.length]),
+      [
+        [51, 0],
+        [0, 51],
+      ],
+    );
+    assert.equal(sent[0]!.Began[0]!.ID, 'h2');
+  });
+
+  it('stores at most 500 problems, and announces the others when there is room', async () => {
+    await form(1, 'ops');
+    for (let number = 0; number < 502; number += 1) begin(`web${number}`, { Cause: 'x'.repeat(50_000) });
+    await pass(90);
+    assert.deepEqual(
+      sent.splice(0).map(({ Began, Omitted }) => [Began.length, Omitted]),
+      [[500, 2]],
+    );
+    assert.ok(JSON.stringify(stored('ops')).length < 300_000);
+    problems.shift();
+    await pass(30);
+    assert.deepEqual(news(), ['+web500 -web0']);
+  });
+
+  it('retries the same message with back-off up to a limit, while other webhooks get theirs', async () => {
+    await form(1, 'silent', 'broken', 'late', 'ops');
+    failing = new Set(['broken', 'late']);
+    const to = (name: string) => sent.filter(({ url }) => url === name);
+    begin('web');
+    await pass(63);
+    assert.equal(to('ops').length, 1);
+    assert.equal(stored('late').LastFailure?.Answer, 'refused (attempt 1 of 8)');
+    failing.delete('late');
+    await pass(90);
+    assert.equal(to('broken').length, 5);
+    await pass(1_000);
+    assert.deepEqual(
+      ['silent', 'broken', 'late', 'ops'].map((name) => to(name).length),
+      [8, 8, 2, 1],
+    );
+    assert.equal(new Set(to('broken').map(({ ID }) => ID)).size, 1);
+    assert.equal(stored('broken').LastFailure?.Answer, 'refused (given up after attempt 8)');
+    assert.ok(stored('late').LastSuccess);
+  });
+
+  it('after a change of leader repeats nothing, although the problem is missing for a while, and reports the end', async () => {
+    await form(3, 'ops');
+    begin('web');
+    begin('db');
+    await pass(65);
+    assert.deepEqual(news(), ['+web +db']);
+    group.kill(leaderSeat());
+    problems = [];
+    await pass(20);
+    begin('web');
+    await pass(80);
+    assert.deepEqual(news(), ['-db']);
+  });
+
+  it('after a change of leader sends what the former leader could not deliver', async () => {
+    await form(3, 'ops');
+    failing.add('ops');
+    begin('web');
+    await pass(63);
+    group.kill(leaderSeat());
+    failing.clear();
+    await pass(20);
+    assert.deepEqual(
+      sent.map(({ Manager }) => Manager === 'node1'),
+      [true, false],
+    );
+    assert.deepEqual(news(), ['+web', '+web']);
+  });
+
+  it('sends nothing for elections and restarts', async () => {
+    await form(3, 'ops');
+    for (const seat of group.seats) group.kill(seat);
+    for (const seat of group.seats) {
+      await resume(seat);
+      await pass(20);
+    }
+    group.kill(leaderSeat());
+    await pass(70);
+    assert.deepEqual(news(), []);
+  });
+
+  it('reports a lost quorum from the disk alone, and its end, each once and across restarts', async () => {
+    await form(3, 'ops');
+    await pass(1);
+    const [first, second, third] = group.seats as [GroupSeat, GroupSeat, GroupSeat];
+    for (const seat of group.seats) group.kill(seat);
+    await resume(third);
+    await pass(59);
+    assert.deepEqual(news(), []);
+    await pass(6);
+    const { Kind, Cause, Remedies } = sent[0]!.Began[0]!;
+    assert.equal(Kind, 'no-quorum');
+    assert.match(Cause, /can't reach node1 \(10.0.0.1:2377\), node2 \(10.0.0.2:2377\), and 2 of 3/);
+    assert.match(
+      Remedies.join(),
+      /shoal info.*only if they are permanently lost.*--force-new-cluster" on node3/,
+    );
+    assert.deepEqual(news(), ['+no-quorum/node3']);
+    group.kill(third);
+    await resume(third);
+    await pass(70);
+    assert.deepEqual(news(), []);
+    group.kill(third);
+    for (const seat of [first, second, third]) await resume(seat);
+    await pass(70);
+    assert.deepEqual(news(), ['-no-quorum/node3']);
+    assert.ok(stored('ops').LastSuccess);
+  });
+
+  it('a leader that is cut off reports only its own state, while the next leader reports the list', async () => {
+    await form(3, 'ops');
+    begin('web');
+    group.cut.add(leaderSeat().address);
+    await pass(75);
+    const own = sent.filter(({ Manager }) => Manager === 'node1').flatMap(({ Began }) => Began);
+    assert.equal(own.length, 1);
+    assert.match(own[0]!.Cause, /^this manager has no quorum.*Unless the others have a quorum without it/);
+    assert.deepEqual(news().sort(), ['+no-quorum/node1', '+web']);
+    group.cut.clear();
+    await pass(25);
+    assert.deepEqual(news(), ['-no-quorum/node1']);
+  });
+});
