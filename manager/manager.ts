@@ -29,6 +29,7 @@ import { type ApplyResult, type Change, type Entry, encodeEntry } from './model/
 import { requireFeatures, requireManagerRelease } from './model/feature-version.ts';
 import type { Post } from './notifications/http-post.ts';
 import { Notifier } from './notifications/notifications.ts';
+import { ProblemList } from './problems/problem-list.ts';
 import { createRaftNode } from './raft/node-factory.ts';
 import type {
   Member,
@@ -86,6 +87,7 @@ export class Manager {
   readonly store: Store;
   readonly raft: RaftNode;
   readonly certificates: CertificateIssuer;
+  readonly problems: ProblemList;
   readonly nodeId: NodeId;
   readonly notifier: Notifier | undefined;
   readonly #options: ManagerOptions;
@@ -111,6 +113,7 @@ export class Manager {
       log,
       authority: options.authority,
     });
+    this.problems = new ProblemList(store, clock);
     this.#keySealer = new KeySealer(options, store, raft);
     const propose = (changes: readonly Change[]) => this.#proposeAsLeader(changes);
     const sealedBackup = (key: string) => this.sealedBackup(key);
@@ -128,12 +131,15 @@ export class Manager {
         ...options,
         post: options.post,
         store,
-        problems: options.listProblems ?? (() => []),
+        problems: options.listProblems ?? (() => this.problems.list()),
         raftStatus: () => raft.status(),
         leading: () => this.leading(),
         propose: (changes) => this.propose(changes),
       });
-    const stopStore = store.onCommit(() => this.#keySealer.update());
+    const stopStore = store.onCommit((commit) => {
+      this.problems.onCommit(commit);
+      this.#keySealer.update();
+    });
     const stopRaft = raft.onChange((status) => this.#onRaft(status));
     this.#stopWatching = () => {
       stopStore();
@@ -373,6 +379,7 @@ export class Manager {
     this.#stopped = true;
     this.#stopWatching();
     this.notifier?.stop();
+    this.problems.stop();
     this.#leadership.stop();
     await this.#keySealer.stop();
     await this.raft.stop();

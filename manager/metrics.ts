@@ -2,7 +2,9 @@
  * A manager's metrics in prom-client's registry. Where Docker Swarm has the same metric its name is used, so that
  * existing dashboards work. Gauges are read from the store on demand.
  */
+
 import { Counter, Gauge, Histogram, Registry } from 'prom-client';
+import type { Problem } from '../proto/api/problems.ts';
 import type { DataPlaneMetrics } from '../proto/networks/data-plane.ts';
 import { taskStates } from '../proto/objects/task-state.ts';
 import type { Clock } from '../proto/runtime/runtime.ts';
@@ -17,6 +19,7 @@ import { backupGauges } from './volumes/backups/backup-figures.ts';
 export interface MetricsSource {
   store(): Store | undefined;
   raft(): RaftStatus | undefined;
+  problems?(): readonly Problem[] | undefined;
   networks(): NetworkSource | undefined;
   /** The ids of this node and its cluster; undefined outside of one. */
   node(): { readonly nodeId: string; readonly clusterId: string } | undefined;
@@ -86,6 +89,7 @@ export function createMetrics(source: MetricsSource, clock: Clock): Metrics {
   addRaftGauges(registry, source);
   addObjectGauges(registry, source);
   addServiceGauges(registry, () => source.store(), clock);
+  addProblemGauge(registry, source);
   addClockGauge(registry, source);
   addBackupGauges(registry, source, clock);
   addNetworkGauges(registry, source);
@@ -97,6 +101,20 @@ export function createMetrics(source: MetricsSource, clock: Clock): Metrics {
     observeProgramming: (tookMs) => programming.observe(tookMs / 1000),
     observeConvergence: (tookMs) => convergence.observe(tookMs / 1000),
   };
+}
+
+function addProblemGauge(registry: Registry, source: MetricsSource): void {
+  const gauge = new Gauge({
+    name: 'shoal_problems',
+    help: 'Problems that `shoal doctor` lists, without those of planned updates and restarts',
+    labelNames: ['kind', 'type', 'name'],
+    registers: [registry],
+    collect() {
+      gauge.reset();
+      for (const { Kind, Object: object, IsPlanned } of source.problems?.() ?? [])
+        if (!IsPlanned) gauge.inc({ kind: Kind, type: object.Type, name: object.Name });
+    },
+  });
 }
 
 function addNetworkGauges(registry: Registry, source: MetricsSource): void {

@@ -78,6 +78,7 @@ const managerMayImport: Record<string, string[]> = {
   usage: ['model'],
   images: ['model'],
   notifications: ['model'],
+  problems: ['model', 'event-loop'],
   maintenance: ['model', 'ca'],
   api: ['model', 'store', 'stack', 'ca', 'logs', 'exec'],
 };
@@ -132,7 +133,8 @@ function mayImport(from: string, to: string): boolean {
 }
 
 const pureFiles = [
-  /^proto\/(compose|networks|objects|options)\//,
+  /^proto\/(compose|networks|objects|options|problems)\//,
+  /^manager\/problems\/(?!problem-list)/,
   /\/maintenance\/(cleanup-rules|firewall-listings|needed-images|network-probe-plan|port-paths)\.ts$/,
   /^manager\/(raft\/core|model|orchestrator|scheduler|allocator|stack)\//,
   /^manager\/api\/access\/(route-rights|authentication|target-check|filtered-store)\.ts$/,

@@ -1,24 +1,21 @@
 /** shoal doctor: finds problems in the cluster and shows how to fix them. */
 
 import type { Command } from 'commander';
-import type { BackupReport } from '../../proto/api/backups.ts';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info, ListedNode, NetworkResource } from '../../proto/api/docker.ts';
 import type { ListedImage } from '../../proto/api/images.ts';
-import type { ListedVolume, MountWarning } from '../../proto/api/volumes.ts';
+import type { Problem } from '../../proto/api/problems.ts';
 import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import type { Service } from '../../proto/objects/objects.ts';
+import { type ExaminedUser, pausedUpdate, sharedProblems } from '../../proto/problems/shared-rules.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import { delay } from '../../proto/runtime/runtime.ts';
 import type { ApiClient } from '../client/api-client.ts';
 import type { Context } from '../client/command-context.ts';
-import { backupFindings } from '../diagnosis/backup-findings.ts';
-import type { ExaminedUser, Finding } from '../diagnosis/finding.ts';
-import { examine, uncheckedNote } from '../diagnosis/findings.ts';
+import { type Finding, findingText } from '../diagnosis/finding.ts';
+import { examine, needsAttention, uncheckedNote } from '../diagnosis/findings.ts';
 import { imageFindings } from '../diagnosis/image-findings.ts';
-import { machineFindings, ownAddressFindings } from '../diagnosis/machine-findings.ts';
-import { subnetFindings } from '../diagnosis/subnet-findings.ts';
-import { volumeFindings } from '../diagnosis/volume-findings.ts';
+import { ownAddressFindings } from '../diagnosis/machine-findings.ts';
 import { parseChoice } from '../flags/value-parsers.ts';
 import { print, printExact, printNote } from '../output/output.ts';
 
@@ -42,15 +39,14 @@ export function addDoctor(program: Command, context: Context): void {
       if (format !== undefined) parseChoice(format, '--format', ['json'] as const);
       const first = await reportOf(context.client());
       const { findings, scope, note } = fix ? await repair(context, first) : first;
-      if (findings.length > 0) process.exitCode = 1;
+      if (findings.some(needsAttention)) process.exitCode = 1;
       if (format) printExact(JSON.stringify(findings, undefined, 2));
-      else print(findings.map(textOf).join('\n') || `nothing found ${scope}`);
+      else
+        print(
+          findings.map((one) => findingText(one, context.clock.now())).join('\n') || `nothing found ${scope}`,
+        );
       if (note) printNote(note);
     });
-}
-
-function textOf({ where, what, remedy }: Finding): string {
-  return [`${where}: ${what}`, ...remedy.split('\n')].join('\n    → ');
 }
 
 async function reportOf(client: ApiClient): Promise<Report> {
@@ -66,43 +62,57 @@ async function reportOf(client: ApiClient): Promise<Report> {
 }
 
 async function clusterReportOf(client: ApiClient, asked: Promise<Info | undefined>): Promise<Report> {
-  const [nodes, services, checks, users, networks, volumes, mountWarnings, backups, images, info] =
-    await Promise.all([
-      client.get<ListedNode[]>('/nodes'),
-      client.get<Service[]>('/services'),
-      client.get<HostChecks>('/swarm/checks').catch(messageOf),
-      // Only admins may list them.
-      client.get<ExaminedUser[]>('/users').catch(() => []),
-      client.get<NetworkResource[]>('/networks'),
-      client.get<ListedVolume[]>('/swarm/volumes').catch(noneIfMissing),
-      client.get<MountWarning[]>('/swarm/volume-warnings').catch(noneIfMissing),
-      client.get<BackupReport>('/swarm/backups').catch(noneIfMissing),
-      client.get<ListedImage[]>('/swarm/images', { copies: 'true' }).catch(noneIfMissing),
-      asked,
-    ]);
+  const [nodes, services, checks, images, info] = await Promise.all([
+    client.get<ListedNode[]>('/nodes'),
+    client.get<Service[]>('/services'),
+    client.get<HostChecks>('/swarm/checks').catch(messageOf),
+    client.get<ListedImage[]>('/swarm/images', { copies: 'true' }).catch(undefinedIfMissing),
+    asked,
+  ]);
+  // After the tests of the hosts, which can take a while.
+  const listed = await client.get<Problem[]>('/swarm/problems').catch(undefinedIfMissing);
+  const problems = listed ?? (await problemsOfOlderDaemon(client, nodes, services, info));
   const counted = ({ length }: unknown[], noun: string) => `${length} ${noun}${length === 1 ? '' : 's'}`;
+  const notes = [
+    !listed && 'the tasks of services are not checked through shoald 0.2.0',
+    uncheckedNote(nodes),
+  ];
   return {
     findings: [
       ...ownAddressFindings(nodes, info?.Swarm),
-      ...machineFindings(
-        nodes,
-        typeof checks === 'string' ? [] : checks.BlockedPorts,
-        Date.parse(info?.SystemTime ?? ''),
-      ),
-      ...examine(nodes, services, checks, users),
-      ...subnetFindings(nodes, networks),
-      ...imageFindings(images),
-      ...volumeFindings(volumes, mountWarnings),
-      ...(Array.isArray(backups) ? [] : backupFindings(backups)),
+      ...examine(problems, nodes, checks),
+      ...imageFindings(images ?? []),
     ],
     scope: `on ${counted(nodes, 'node')} and in ${counted(services, 'service')}`,
-    note: uncheckedNote(nodes),
+    note: notes.filter(Boolean).join('\n') || undefined,
   };
 }
 
+async function problemsOfOlderDaemon(
+  client: ApiClient,
+  nodes: readonly ListedNode[],
+  services: readonly Service[],
+  info: Info | undefined,
+): Promise<Problem[]> {
+  // Only admins may list them.
+  const users = await client.get<ExaminedUser[]>('/users').catch(() => []);
+  const networks = (await client.get<NetworkResource[]>('/networks'))
+    .filter(({ Scope }) => Scope === 'swarm')
+    .map(({ Id, Name, Ingress, IPAM }) => ({
+      ID: Id,
+      Name,
+      isIngress: Ingress === true,
+      configs: IPAM?.Config ?? [],
+    }));
+  return [
+    ...sharedProblems({ nodes, networks, users }, Date.parse(info?.SystemTime ?? '') || 0),
+    ...services.flatMap((service) => pausedUpdate(service) ?? []),
+  ];
+}
+
 /** For routes that older daemons lack. They refuse an unknown route when the user is no admin. */
-function noneIfMissing(error: unknown): never[] {
-  if (isShoalError(error, 'not-found') || isShoalError(error, 'permission-denied')) return [];
+function undefinedIfMissing(error: unknown): undefined {
+  if (isShoalError(error, 'not-found') || isShoalError(error, 'permission-denied')) return undefined;
   throw error;
 }
 

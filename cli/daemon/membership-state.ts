@@ -66,6 +66,7 @@ export function metricsOf(
   const source: MetricsSource = {
     store: () => member()?.manager?.manager.store,
     raft: () => member()?.manager?.manager.raft.status(),
+    problems: () => member()?.manager?.manager.problems.list(),
     networks: () => member()?.agent.dataPlane,
     node: () => (member() ? certificate() : undefined),
   };

@@ -1,10 +1,7 @@
-/** What `shoal doctor` looks at, and what it reports. */
-import type { NodeId } from '../../proto/objects/ids.ts';
+/** What `shoal doctor` reports: the cluster's problems, and what it finds by testing the hosts. */
 
-export interface ExaminedUser {
-  readonly Name: string;
-  readonly ExpiresAt: string;
-}
+import { objectText, type Problem, type ProblemKind } from '../../proto/api/problems.ts';
+import { spanOf } from '../../proto/problems/shared-rules.ts';
 
 export interface Finding {
   /** A node's name, `service NAME`, `volume NAME`, `user NAME`, or `cluster`. */
@@ -12,11 +9,37 @@ export interface Finding {
   readonly what: string;
   /** Commands or sentences, one a line. */
   readonly remedy: string;
+  readonly kind?: ProblemKind;
+  /** Tests of hosts don't know when a fault began. */
+  readonly since?: string;
+  readonly planned?: true;
   /** What `--fix` does about it. */
-  readonly fix?: { readonly action: 'renew-certificate' | 'prune-images'; readonly nodeId: NodeId };
+  readonly fix?: NonNullable<Problem['Fix']>;
 }
 
-/** The first few of many names. */
-export function someOf(names: readonly string[]): string {
-  return names.length > 6 ? `${names.slice(0, 5).join(', ')} and ${names.length - 5} more` : names.join(', ');
+export function findingOf(problem: Problem): Finding {
+  const { Cause, Remedies, Kind, Since, IsPlanned, Fix } = problem;
+  return {
+    where: objectText(problem.Object),
+    what: Cause,
+    remedy: Remedies.join('\n'),
+    kind: Kind,
+    since: Since,
+    ...(IsPlanned && { planned: true }),
+    ...(Fix && { fix: Fix }),
+  };
+}
+
+export function findingText({ where, what, remedy, since }: Finding, nowMs: number): string {
+  const lastedMs = since === undefined ? 0 : nowMs - Date.parse(since);
+  const lasted =
+    lastedMs >= 1_000 ? [`for ${spanOf(lastedMs)}, since ${since!.replace(/\.\d+Z$/, 'Z')}`] : [];
+  return [
+    `${where}: ${what}`,
+    ...remedy
+      .split('\n')
+      .filter(Boolean)
+      .map((line) => `→ ${line}`),
+    ...lasted,
+  ].join('\n    ');
 }

@@ -3,9 +3,10 @@
 import type { ListedNode } from '../../proto/api/docker.ts';
 import type { CheckedDisk, HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
+import { someOf } from '../../proto/problems/problem.ts';
+import { expiryOf, spanOf } from '../../proto/problems/shared-rules.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
-import { formatDurationMs } from '../../proto/syntax/duration.ts';
-import { type ExaminedUser, type Finding, someOf } from './finding.ts';
+import type { Finding } from './finding.ts';
 import { openPortCommand } from './firewall-remedies.ts';
 import { probeFindings } from './probe-findings.ts';
 
@@ -14,7 +15,6 @@ const toleratedSkewMs = 1_000;
 const fullShare = 0.85;
 /** Nodes have renewed their certificates by 80 % of their lifetime. */
 const overdueShare = 0.85;
-const userWarningMs = 14 * dayMs;
 const rootWarningMs = 180 * dayMs;
 
 const portUses: Readonly<Record<PortPath['Use'], string>> = {
@@ -85,7 +85,7 @@ function clockFindings(where: string, { Clock }: HostCheck, reference: ClockRead
   const aheadMs = Clock.AheadMs - reference.AheadMs;
   if (Math.abs(aheadMs) - Clock.WithinMs - reference.WithinMs <= toleratedSkewMs) return [];
   const what = `its clock is ${spanOf(aheadMs)} ${aheadMs > 0 ? 'ahead of' : 'behind'} the cluster’s`;
-  return [{ where, what, remedy: `on ${where}: timedatectl set-ntp true` }];
+  return [{ where, what, kind: 'clock', remedy: `on ${where}: timedatectl set-ntp true` }];
 }
 
 function diskFindings(node: ListedNode, disk: CheckedDisk, hasPolicy: boolean): Finding[] {
@@ -97,14 +97,14 @@ function diskFindings(node: ListedNode, disk: CheckedDisk, hasPolicy: boolean): 
   const percent = Math.ceil(share * 100);
   const what = `the disk of ${Path} ${lacksInodes ? `has used ${percent} % of its inodes` : `is ${percent} % full`}`;
   const search = `to see what fills it, on ${where}: du -xh ${lacksInodes ? '--inodes ' : ''}-d 3 "$(stat -c %m ${Path})" | sort -h | tail`;
-  if (!HasImages) return [{ where, what, remedy: search }];
+  if (!HasImages) return [{ where, what, kind: 'disk-full', remedy: search }];
   const remedy = [
     'to remove unused untagged images: shoal doctor --fix',
     hasPolicy
       ? search
       : 'to remove unused images and stopped containers from now on: shoal swarm update --cleanup-after 168h --cleanup-min-free 20%',
   ].join('\n');
-  return [{ where, what, remedy, fix: { action: 'prune-images', nodeId: node.ID } }];
+  return [{ where, what, kind: 'disk-full', remedy, fix: { action: 'prune-images', nodeId: node.ID } }];
 }
 
 function certificateFindings(node: ListedNode, { Certificate }: HostCheck, nowMs: number): Finding[] {
@@ -124,23 +124,4 @@ function rootFindings({ RootExpiresMs, NowMs }: HostChecks): Finding[] {
   if (RootExpiresMs - NowMs > rootWarningMs) return [];
   const what = `the root certificate ${expiryOf(RootExpiresMs - NowMs)}`;
   return [{ where: 'cluster', what, remedy: 'shoal swarm ca --rotate' }];
-}
-
-/** Nobody renews the certificates of users automatically. */
-export function userFindings(users: readonly ExaminedUser[], nowMs: number): Finding[] {
-  return users.flatMap(({ Name, ExpiresAt }) => {
-    const leftMs = Date.parse(ExpiresAt) - nowMs;
-    if (leftMs > userWarningMs) return [];
-    const remedy = `shoal user renew ${Name}\nif it is no longer needed: shoal user rm ${Name}`;
-    return [{ where: `user ${Name}`, what: `its certificate ${expiryOf(leftMs)}`, remedy }];
-  });
-}
-
-function expiryOf(leftMs: number): string {
-  return leftMs > 0 ? `expires in ${spanOf(leftMs)}` : `expired ${spanOf(leftMs)} ago`;
-}
-
-function spanOf(differenceMs: number): string {
-  const spanMs = Math.abs(differenceMs);
-  return spanMs < 2 * dayMs ? formatDurationMs(spanMs) : `${Math.round(spanMs / dayMs)} days`;
 }

@@ -1,7 +1,8 @@
 /** Images of the cluster whose layers no manager has, or only one of several. Pure. */
 import type { ListedImage } from '../../proto/api/images.ts';
 import { pushAgain } from '../../proto/images/manifest.ts';
-import { type Finding, someOf } from './finding.ts';
+import { someOf } from '../../proto/problems/problem.ts';
+import type { Finding } from './finding.ts';
 
 /** Images that only a rollback needs are left out, because nobody can build them again. */
 export function imageFindings(images: readonly ListedImage[]): Finding[] {

@@ -1,4 +1,4 @@
-/** Finds machines that were cloned or got another address. Pure. */
+/** Finds machines that got another address. Pure. */
 
 import { isIP } from 'node:net';
 import type { ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
@@ -6,36 +6,7 @@ import type { PortPath } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import type { Finding } from './finding.ts';
 
-/** A refused daemon asks again only when it restarts, so the managers can't tell when its host is gone. */
-const duplicateShownMs = 3_600_000;
-
-export function machineFindings(
-  nodes: readonly ListedNode[],
-  blockedPorts: readonly PortPath[],
-  nowMs: number,
-): Finding[] {
-  return nodes.flatMap((node) => [
-    ...duplicateFindings(node, nodes, nowMs),
-    ...movedManagerFindings(node, blockedPorts),
-  ]);
-}
-
-function duplicateFindings(node: ListedNode, nodes: readonly ListedNode[], nowMs: number): Finding[] {
-  if (node.Duplicate === undefined) return [];
-  const { Addr, RefusedAt } = node.Duplicate;
-  const hasJoined = nodes.some(({ Status }) => Status.Addr === Addr && Status.State === 'ready');
-  if (hasJoined || nowMs - Date.parse(RefusedAt) > duplicateShownMs) return [];
-  const leave = `shoal swarm leave${node.Spec.Role === 'manager' ? ' --force' : ''}`;
-  return [
-    {
-      where: nodeName(node),
-      what: `two hosts have the same node id: ${node.Status.Addr} runs as this node, and ${Addr} was refused at ${RefusedAt}`,
-      remedy: `if ${Addr} is the copy, on it: ${leave}, then join it again\nif ${node.Status.Addr} is the copy: stop shoald there and delete its data directory, then on ${Addr}: systemctl restart shoald`,
-    },
-  ];
-}
-
-function movedManagerFindings(node: ListedNode, blockedPorts: readonly PortPath[]): Finding[] {
+export function movedManagerFindings(node: ListedNode, blockedPorts: readonly PortPath[]): Finding[] {
   const { Status, ManagerStatus } = node;
   if (ManagerStatus === undefined || Status.State !== 'ready') return [];
   // A moved manager counts as reachable while the leader receives its requests for votes.

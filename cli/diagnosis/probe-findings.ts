@@ -1,7 +1,8 @@
 /** Judges the DNS queries and connections that were sent from tasks, and names the cause of each failure. Pure. */
 import type { FailedProbe, HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
-import { type Finding, someOf } from './finding.ts';
+import { someOf } from '../../proto/problems/problem.ts';
+import type { Finding } from './finding.ts';
 import { type Cause, causesOf } from './firewall-remedies.ts';
 
 /** Failed probes with one cause on one node. */

@@ -6,6 +6,7 @@
 import type { Duplex } from 'node:stream';
 import type { ListedImage } from '../../proto/api/images.ts';
 import type { Delivery } from '../../proto/api/notifications.ts';
+import type { Problem } from '../../proto/api/problems.ts';
 import type { ServicePreview } from '../../proto/api/services.ts';
 import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../proto/generated/shoal/v1/EndpointsQuestion.ts';
@@ -121,6 +122,8 @@ export interface ManagedCluster {
   readBarrier(): Promise<void>;
   /** The moves that would spread a service's tasks evenly over the nodes, and the changes that start them. */
   rebalance(service: Service): RebalancePlan;
+  /** What is wrong in the cluster; see manager/problems/. */
+  problems(): readonly Problem[];
   /** Whether this manager leads. */
   isLeader(): boolean;
   /** host:port of every manager, for GET /info. */

@@ -45,6 +45,7 @@ import { networkEndpointRoutes } from './extensions/network-endpoints.ts';
 import { networkTraceRoutes } from './extensions/network-trace.ts';
 import { notificationRoutes } from './extensions/notifications/notifications.ts';
 import { overviewRoutes } from './extensions/overview/overview.ts';
+import { problemRoutes } from './extensions/overview/problems.ts';
 import { usageRoutes } from './extensions/overview/usage.ts';
 import { stackRoutes } from './extensions/stacks.ts';
 import { type TcpService, userRoutes } from './extensions/users.ts';
@@ -207,6 +208,7 @@ export function createApp(
     whyRoutes,
     maintenanceRoutes,
     overviewRoutes,
+    problemRoutes,
     usageRoutes,
     networkEndpointRoutes,
     networkTraceRoutes,

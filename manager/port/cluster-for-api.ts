@@ -34,6 +34,7 @@ export function clusterForApi(context: PortContext): ManagedCluster {
       const moves = movesOf(manager.store, service, clock.now());
       return { moves, changes: changesOfMoves(moves) };
     },
+    problems: () => manager.problems.list(),
     isLeader: () => manager.isLeader(),
     managerAddresses: () => manager.managerAddresses(),
     removeManager: (nodeId, force) => removeManager(context, nodeId, force),

@@ -46,6 +46,16 @@ export interface TaskMoment {
   Text?: string;
 }
 
+/** Tasks of a slot that ended by themselves, one after the other; times in ms since the epoch. */
+export interface Failures {
+  Count: number;
+  /** When the first one ended. */
+  Since: number;
+  /** Since when none has run. */
+  DownSince: number;
+  Last: { ID: TaskId; State: TaskState; RanMs: number; Text: string };
+}
+
 export interface Task extends Meta<TaskId> {
   ServiceID: ServiceId;
   RevisionID: RevisionId;
@@ -76,6 +86,8 @@ export interface Task extends Meta<TaskId> {
     TakesOver?: TaskId;
     /** Why it replaces that task: it ended, its node was lost, it had another revision, or it is moved. */
     Cause?: 'failure' | 'node' | 'update' | 'move';
+    /** The failures that led to this task. */
+    Failures?: Failures;
     /**
      * Why it must leave its node although it runs there; `isUnreachable`: nothing can confirm that it has.
      * `isForVolume`: the user has moved or replaced its volume, and expects the service to run again afterwards.

@@ -78,6 +78,23 @@ async function printLogs(name: string, flags: LogFlags, context: Context): Promi
   if (failure !== '') printNote(failure.trim());
 }
 
+const lastLinesWaitMs = 10_000;
+
+/** Both streams of a task's output, without prefixes. */
+export async function lastLogLines(context: Context, taskId: string, count: number): Promise<string[]> {
+  const { path, isTerminal } = await findLogs(taskId, context);
+  const query = { stdout: 'true', stderr: 'true', tail: String(count) };
+  const response = await context.client().open('GET', path, query);
+  const error = new ShoalError('timeout', 'its node does not answer');
+  const timer = context.clock.after(lastLinesWaitMs, () => response.destroy(error));
+  response.once('close', () => timer.cancel());
+  const chunks: Buffer[] = [];
+  if (isTerminal) for await (const chunk of response) chunks.push(chunk);
+  else for await (const { data } of frames(response)) chunks.push(data);
+  const text = Buffer.concat(chunks).toString().trimEnd();
+  return text === '' ? [] : text.split(/\r?\n/).slice(-count);
+}
+
 /** A line, or a part of one: engines divide lines of more than 16 KiB. */
 interface Message {
   readonly taskId: string;

@@ -1,19 +1,26 @@
 /** shoal task why and shoal service why: the history of tasks, and the reasons for their states. */
 
 import type { Command } from 'commander';
+import type { Problem } from '../../../proto/api/problems.ts';
 import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
+import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
+import { findingOf, findingText } from '../../diagnosis/finding.ts';
 import { parseCount } from '../../flags/value-parsers.ts';
 import {
   type Column,
   type ListOptions,
+  oneLine,
   print,
   printExact,
   printList,
   printNote,
 } from '../../output/output.ts';
 import { printChoices } from '../volume/volume-notes.ts';
+import { lastLogLines } from './logs.ts';
 import { addTaskExec } from './task-exec.ts';
+
+const shownLogLines = 10;
 
 type Moment = TaskWhy['Timeline'][number] & { readonly task: string };
 
@@ -50,14 +57,31 @@ export function addServiceWhy(service: Command, context: Context): void {
   ).action(async (name: string, flags: WhyFlags) => {
     const why = await context.client().get<ServiceWhy>(`/services/${encodeURIComponent(name)}/why`);
     if (flags.format === 'json') return printExact(JSON.stringify(why, undefined, 2));
+    const { Problems = [] } = why;
+    for (const problem of Problems) print(findingText(findingOf(withoutWhy(problem)), context.clock.now()));
     for (const reason of why.Reasons) print(`${why.Name}: ${reason}`);
     for (const task of why.Tasks.filter(isOpen)) print(headline(task));
     if (why.Tasks.some(isOpen)) await printChoices(context, why.Name);
-    if (why.Reasons.length === 0 && !why.Tasks.some(isOpen))
+    if (Problems.length === 0 && why.Reasons.length === 0 && !why.Tasks.some(isOpen))
       print(`${why.Name}: all tasks are in their desired state`);
+    const failed = Problems.find(({ TaskID }) => TaskID)?.TaskID;
+    if (failed) await printLastLines(context, failed);
     process.stdout.write('\n');
     printTimeline(why.Tasks, flags.tail);
   });
+}
+
+function withoutWhy(problem: Problem): Problem {
+  return { ...problem, Remedies: problem.Remedies.filter((line) => !line.includes('shoal service why')) };
+}
+
+async function printLastLines(context: Context, taskId: string): Promise<void> {
+  const task = `task ${taskId.slice(0, 12)}`;
+  const lines = await lastLogLines(context, taskId, shownLogLines).catch(messageOf);
+  process.stdout.write('\n');
+  if (!Array.isArray(lines)) print(`The log of ${task} can’t be read: ${lines}`);
+  else if (lines.length === 0) print(`The log of ${task} is empty.`);
+  else print([`The last log lines of ${task}:`, ...lines.map(oneLine)].join('\n    '));
 }
 
 type WhyFlags = Pick<ListOptions, 'format'> & { readonly tail: number };

@@ -1,8 +1,10 @@
 /** One request of a known caller: its routes get a cluster that enforces the caller's rights and records what is done. */
+
 import type { Caller } from '../../../proto/objects/access.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { TaskExec } from '../../exec/task-exec.ts';
 import { refusalOfChanges, refusalOfExec } from '../../model/access/change-rights.ts';
+import { seesProblem } from '../../model/access/visibility.ts';
 import type { ManagedCluster } from '../api-host.ts';
 import type { RequestScope } from '../http/request.ts';
 import type { AuditTrail, Origin, Outcome } from './audit-trail.ts';
@@ -48,6 +50,7 @@ export class CallerScope implements RequestScope {
       store:
         caller.Role === 'admin' ? store : filteredStore(store, caller, this.#isRead ? 'reading' : 'changing'),
       commands: this.#commands(cluster),
+      problems: () => cluster.problems().filter((problem) => seesProblem(store, caller, problem)),
       preview: (changes) => {
         this.require(refusalOfChanges(store, caller, changes));
         return cluster.preview(changes);

@@ -20,6 +20,7 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'GET /swarm': 'view',
   'GET /swarm/checks': 'view-all',
   'GET /swarm/overview': 'view',
+  'GET /swarm/problems': 'view',
   'GET /swarm/usage': 'view',
   'GET /swarm/unlockkey': 'admin',
   'POST /swarm/init': 'admin',
@@ -36,7 +37,6 @@ export const routeRights: Readonly<Record<string, Right>> = {
 
   'GET /swarm/volumes': 'view',
   'GET /swarm/volumes/:name': 'view',
-  'GET /swarm/volume-warnings': 'view',
   'DELETE /swarm/volumes/:name': 'deploy',
   'GET /swarm/volumes/:name/snapshots': 'deploy',
   'POST /swarm/volumes/:name/backup': 'deploy',

@@ -21,12 +21,13 @@ export function whyRoutes(host: ApiHost): Router {
     response.json(taskWhy(store, task, host.clock.now()));
   });
   routes.get('/services/:id/why', async (request, response) => {
-    const { store } = await managedCluster(host, request);
+    const { store, problems } = await managedCluster(host, request);
     const service = lookup(store, 'service', pathOf(request, 'id'));
     const answer: ServiceWhy = {
       ID: service.ID,
       Name: service.Spec.Name,
       Reasons: serviceReasons(store, service, host.clock.now()),
+      Problems: problems().filter((problem) => problem.Object.ID === service.ID),
       Tasks: store.find('task', 'service', service.ID).map((task) => taskWhy(store, task, host.clock.now())),
     };
     response.json(answer);

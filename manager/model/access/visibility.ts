@@ -1,8 +1,9 @@
 /** What a caller who is no admin sees of objects and events. */
+import type { Problem } from '../../../proto/api/problems.ts';
 import { type Caller, userRoles } from '../../../proto/objects/access.ts';
 import { type ClusterNode, stackLabel } from '../../../proto/objects/objects.ts';
 import type { ClusterEvent } from '../store-event.ts';
-import { type Kind, nameOf, type ObjectOf, tables } from '../tables.ts';
+import { type IdOf, type Kind, nameOf, type ObjectOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
 import { grantFor, hasStack, stackOf, stackOfVolume } from './ownership.ts';
 
@@ -23,6 +24,15 @@ export function visibleObject<K extends Kind>(
 /** Whether the caller may know about the volumes of a name, with or without a record. */
 export function seesVolume(view: View, caller: Caller, name: string): boolean {
   return caller.Stacks.length === 0 || isVisible(caller, 'volume', name, stackOfVolume(view, name));
+}
+
+/** Whether the caller may see the problem's object. */
+export function seesProblem(view: View, caller: Caller, { Object: { Type, ID, Name } }: Problem): boolean {
+  if (caller.Role === 'admin' || Type === 'cluster' || Type === 'node') return true;
+  if (Type === 'volume') return seesVolume(view, caller, Name);
+  if (Type === 'user') return Name === caller.Name;
+  const object = view.get(Type, ID as IdOf<typeof Type>);
+  return object !== undefined && visibleObject(view, caller, Type, object) !== undefined;
 }
 
 /** Everybody sees nodes, but what they report of their volumes is about all stacks. */

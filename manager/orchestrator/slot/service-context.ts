@@ -102,6 +102,7 @@ export function constraintProblem(node: ClusterNode, spec: ServiceSpec): string 
 interface TaskOrigin {
   readonly replaces?: TaskId;
   readonly cause?: NonNullable<Task['Private']['Cause']>;
+  readonly failures?: Task['Private']['Failures'];
   /** The task that serves until this one is prepared, and has to stop before this one starts. */
   readonly takesOver?: TaskId | undefined;
   /** ms since the epoch; at once when absent or in the past. */
@@ -116,7 +117,7 @@ interface TaskOrigin {
 export function createTask(context: ServiceContext, place: Slot['place'], origin: TaskOrigin): Change {
   const { view, service, now } = context;
   const { ID: RevisionID, Spec } = context.revisionFor(place);
-  const { replaces, takesOver, cause, startAt, waits, reason } = origin;
+  const { replaces, takesOver, cause, failures, startAt, waits, reason } = origin;
   const isDelayed = startAt !== undefined && startAt > now;
   const isHeld = isDelayed || waits || takesOver !== undefined || context.awaitsDependencies(undefined);
   const message = 'pending task scheduling';
@@ -139,6 +140,7 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
       ...(replaces === undefined ? {} : { Replaces: replaces }),
       ...(takesOver === undefined ? {} : { TakesOver: takesOver }),
       ...(cause === undefined ? {} : { Cause: cause }),
+      ...(failures && { Failures: failures }),
     },
   };
   return { op: 'create', kind: 'task', object: task };

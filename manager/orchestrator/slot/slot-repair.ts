@@ -2,11 +2,13 @@
  * Repairs one slot independently of the others: restarts ended tasks according to the restart policy, replaces lost
  * ones, starts those that have waited long enough, completes replacements, and stops duplicates.
  */
+
 import type { Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import type { Change, ChangeOf } from '../../model/change.ts';
 import { earlier } from '../../model/reconciler-interface.ts';
 import { isResponsive } from '../../model/services/dependencies.ts';
+import { failuresWith } from '../../model/services/failures.ts';
 import { isAttempt } from '../../model/services/update-progress.ts';
 import { beganAt } from '../../model/stored-time.ts';
 import { drainReason, lossReason } from './disruption.ts';
@@ -232,6 +234,7 @@ function replaceTask(
     takesOver: kept.find((other) => other.ID === task.Private.TakesOver)?.ID,
     cause:
       isUpdate || awaitsAttempt(context, slot, kept) ? 'update' : endedByItself(task) ? 'failure' : 'node',
+    failures: endedByItself(task) ? failuresWith(task) : undefined,
     startAt,
     waits: awaitsStop(context, slot, stopped),
     reason: loss ?? `task ${task.ID} ended (${task.Status.State})`,

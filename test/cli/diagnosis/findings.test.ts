@@ -3,6 +3,7 @@ import { examine } from '../../../cli/diagnosis/findings.ts';
 import type { ListedNode } from '../../../proto/api/docker.ts';
 import type { HostCheck, HostChecks } from '../../../proto/objects/host-checks.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
+import { pausedUpdate, sharedProblems } from '../../../proto/problems/shared-rules.ts';
 import { makeNode } from '../../manager/orchestrator/world/objects.ts';
 
 type Change = (node: ListedNode) => ListedNode;
@@ -50,9 +51,14 @@ describe('shoal doctor', () => {
     services: Partial<Service>[] = [],
     checks: HostChecks | string = healthy,
   ) =>
-    examine(nodes, services as Service[], checks).map(
-      ({ where, what, remedy }) => `${where}: ${what} → ${remedy}`,
-    );
+    examine(
+      [
+        ...sharedProblems({ nodes, networks: [], users: [] }, 0),
+        ...services.flatMap((one) => pausedUpdate(one as Service) ?? []),
+      ],
+      nodes,
+      checks,
+    ).map(({ where, what, remedy }) => `${where}: ${what} → ${remedy}`);
 
   it('finds nothing in a healthy cluster', () => {
     assert.deepEqual(told([...managers(3), node('w1', 'worker')]), []);
@@ -136,6 +142,16 @@ describe('shoal doctor', () => {
     }
   });
 
+  it('tells two nodes of one name apart', () => {
+    const old = node('w1', 'worker', (one) => ({ ...one, Status: { ...one.Status, State: 'down' } }));
+    const joined = node('w2', 'worker', (one) => ({ ...one, Description: old.Description }));
+    const [found] = told([...managers(3), old, joined]);
+    assert.ok(
+      found!.startsWith(`w1 (${old.ID}): it is down`) && found!.endsWith(`shoal node rm ${old.ID}`),
+      found,
+    );
+  });
+
   it('accepts a node that was set up without networks', () => {
     const off = withLabel('shoal.dataplane.missing', 'shoald runs with --data-plane off');
     assert.deepEqual(told([node('m1', 'manager', off)]), []);
@@ -179,8 +195,14 @@ describe('shoal doctor', () => {
 
   it('finds a manager that others can’t reach, and updates that don’t go on', () => {
     const lost: Change = (one) => ({ ...one, ManagerStatus: { Reachability: 'unreachable', Addr: '' } });
+    const [quorum, unreachable] = told([...managers(2), node('m3', 'manager', lost)]);
     assert.match(
-      told([...managers(2), node('m3', 'manager', lost)])[0]!,
+      quorum!,
+      /^cluster: the next lost manager ends the quorum: m3 can’t be reached, and 2 of the 3/,
+    );
+    assert.equal(told([...managers(4), node('m5', 'manager', lost)]).length, 1);
+    assert.match(
+      unreachable!,
       /^m3: .*can’t reach it → run "shoal info" on m3, .* locked, and allow 2377\/tcp/,
     );
     const paused = {

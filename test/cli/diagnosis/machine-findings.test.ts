@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
-import { machineFindings } from '../../../cli/diagnosis/machine-findings.ts';
+import { examine } from '../../../cli/diagnosis/findings.ts';
+import { movedManagerFindings } from '../../../cli/diagnosis/machine-findings.ts';
 import type { ListedNode } from '../../../proto/api/docker.ts';
+import { sharedProblems } from '../../../proto/problems/shared-rules.ts';
 import { makeNode } from '../../manager/dispatcher/cluster.ts';
 
 const at = (Addr: string, fields: Partial<ListedNode> = {}) =>
@@ -29,7 +31,11 @@ describe('shoal doctor on machines that changed', () => {
     ['does not compare a name with an address', [manager('unreachable', 'h1:2377')], 0, /^$/],
   ] as const) {
     it(title, () => {
-      const findings = machineFindings(nodes, [], minutes * 60_000);
+      const findings = examine(
+        sharedProblems({ nodes, networks: [], users: [] }, minutes * 60_000),
+        nodes,
+        'not measured',
+      ).filter(({ where, kind }) => where !== 'cluster' && kind !== 'manager-unreachable');
       assert.match(findings.map(({ what }) => what).join('\n'), expected);
     });
   }
@@ -45,6 +51,6 @@ describe('shoal doctor on machines that changed', () => {
       Protocol: 'tcp',
       Use: 'cluster',
     } as const;
-    assert.match(machineFindings([moved], [path], 0)[0]?.remedy ?? '', /"advertise-addr" to "10\.0\.0\.2"/);
+    assert.match(movedManagerFindings(moved, [path])[0]?.remedy ?? '', /"advertise-addr" to "10\.0\.0\.2"/);
   });
 });

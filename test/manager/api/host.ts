@@ -34,6 +34,7 @@ import { Maintenance } from '../../../manager/maintenance/maintenance.ts';
 import { type Change, type Entry, encodeEntry, newMeta } from '../../../manager/model/change.ts';
 import { imagesForApi } from '../../../manager/port/cluster-for-api.ts';
 import { preview } from '../../../manager/preview.ts';
+import { problemsOf } from '../../../manager/problems/problems.ts';
 import { changesOfMoves, movesOf } from '../../../manager/scheduler/rebalance.ts';
 import { Store } from '../../../manager/store/store.ts';
 import { UsageHistory } from '../../../manager/usage/usage-history.ts';
@@ -262,6 +263,7 @@ export class TestHost implements ApiHost {
         const moves = movesOf(this.store, service, this.clock.now());
         return { moves, changes: changesOfMoves(moves) };
       },
+      problems: () => problemsOf(this.store, this.clock.now()),
       isLeader: () => true,
       managerAddresses: () => [{ NodeID: this.nodeId, Addr: '10.0.0.1:2377' }],
       removeManager: () => Promise.resolve(),

@@ -1,5 +1,8 @@
 /** Which rows of the overview one client has yet to get. Pure. */
+
 import type { OverviewMessage, RowKind, Rows } from '../../../../proto/api/overview.ts';
+import type { Problem } from '../../../../proto/api/problems.ts';
+import { sameValue } from '../../../../proto/objects/spec-normalization.ts';
 import type { Commit } from '../../../model/store-event.ts';
 import type { View } from '../../../model/view.ts';
 import { rowKinds, rowOf } from './rows.ts';
@@ -12,9 +15,14 @@ export class ChangedRows {
   #outdated = new Map<string, RowKind>();
   /** The reasons of rows that have one. Reasons also change with time and with other objects. */
   readonly #reasons = new Map<string, { readonly kind: RowKind; readonly text: string }>();
+  readonly #readProblems: () => readonly Problem[];
+  #problems: readonly Problem[];
+  #sentProblems: readonly Problem[] | undefined;
 
   /** At first all rows are to be sent. */
-  constructor(view: View) {
+  constructor(view: View, problems: () => readonly Problem[]) {
+    this.#readProblems = problems;
+    this.#problems = problems();
     this.#view = view;
     for (const kind of rowKinds) for (const { ID } of view.list(kind)) this.#outdated.set(ID, kind);
   }
@@ -42,6 +50,10 @@ export class ChangedRows {
     }
   }
 
+  checkProblems(): void {
+    this.#problems = this.#readProblems();
+  }
+
   /** At least one message. Changes that are noted in the meantime belong to the next call. */
   *take(now: number): Generator<OverviewMessage> {
     const outdated = [...this.#outdated];
@@ -50,6 +62,7 @@ export class ChangedRows {
       const message: OverviewMessage = {
         Changed: {},
         Removed: {},
+        ...this.#takeProblems(),
         More: start + batchSize < outdated.length,
       };
       for (const [id, kind] of outdated.slice(start, start + batchSize)) {
@@ -63,6 +76,12 @@ export class ChangedRows {
       }
       yield message;
     }
+  }
+
+  #takeProblems(): Pick<OverviewMessage, 'Problems'> {
+    const [sent, Problems] = [this.#sentProblems, this.#problems];
+    this.#sentProblems = Problems;
+    return sent === Problems || sameValue(sent, Problems) ? {} : { Problems };
   }
 }
 

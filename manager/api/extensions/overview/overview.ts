@@ -18,8 +18,8 @@ const heartbeatMs = 2_000;
 export function overviewRoutes(host: ApiHost): Router {
   const routes = Router();
   routes.get('/swarm/overview', async (request, response) => {
-    const { store } = await managedCluster(host, request);
-    const rows = new ChangedRows(store);
+    const { store, problems } = await managedCluster(host, request);
+    const rows = new ChangedRows(store, problems);
     await streamResponse(response, async (stream) => {
       stream.begin('application/x-ndjson');
       if (looseFlag(request, 'follow')) await follow(host, request, stream, rows, store.watch());
@@ -53,6 +53,7 @@ async function follow(
       // To a manager that is cut off, the cluster would only look quiet.
       managedCluster(host, request).catch(end);
       rows.checkReasons(clock.now());
+      rows.checkProblems();
     }
     const startMs = clock.monotonicMs();
     if (isHeartbeat || !rows.isEmpty) await send(clock, stream, rows);

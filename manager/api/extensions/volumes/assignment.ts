@@ -11,6 +11,7 @@ import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { stackOfVolume } from '../../../model/access/ownership.ts';
 import type { Change } from '../../../model/change.ts';
 import type { View } from '../../../model/view.ts';
+import { copiesOf, oldCopyAdvice } from '../../../model/volume-descriptions.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import {
   copyOn,
@@ -26,7 +27,6 @@ import { newVolume, nextGeneration } from '../../../model/volumes/records.ts';
 import { boundUsersOf, namesPlacedWith, usersOf } from '../../../model/volumes/users.ts';
 import { SpeculativeView } from '../../../store/speculative-view.ts';
 import { requireNoOperation } from './volume-lookup.ts';
-import { copiesOf, oldCopyAdvice } from './volume-responses.ts';
 
 /** The engine's rule for the names of local volumes. */
 const validName = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$/;

@@ -12,6 +12,7 @@ import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { type Clock, within } from '../../../../proto/runtime/runtime.ts';
 import type { View } from '../../../model/view.ts';
+import { listedUsers, oldCopiesOf } from '../../../model/volume-descriptions.ts';
 import { nodesWithData, ownerName, reportsVolumes } from '../../../model/volumes/copies.ts';
 import { withOperation } from '../../../model/volumes/operations.ts';
 import { presentUsersOf } from '../../../model/volumes/present-users.ts';
@@ -19,7 +20,6 @@ import { liveTasksOf } from '../../../model/volumes/users.ts';
 import type { ApiHost, ApiStore, ManagedCluster } from '../../api-host.ts';
 import { idMaker, managedCluster, pathOf, strictFlag } from '../../http/request.ts';
 import { lookupVolume, requireNoOperation, visibleStore } from './volume-lookup.ts';
-import { listedUsers, oldCopiesOf } from './volume-responses.ts';
 
 /** Longer than the default stop grace period, so that `stack rm` can be followed by `volume rm` at once. */
 const stopWaitMs = 20_000;

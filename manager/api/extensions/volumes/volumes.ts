@@ -6,6 +6,7 @@
 import { Router } from 'express';
 import { type AssignRequest, type ListedVolume, volumeStates } from '../../../../proto/api/volumes.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { inspectedVolume, listedVolumes } from '../../../model/volume-descriptions.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import {
   checkFilters,
@@ -19,7 +20,6 @@ import {
 import { lookupNode } from '../../http/lookup.ts';
 import { commit, idMaker, jsonBody, managedCluster, pathOf, strictFlag } from '../../http/request.ts';
 import { streamList } from '../../http/response-stream.ts';
-import { mountWarnings } from '../../validation/mount-warnings.ts';
 import { type Assignment, assignmentChanges, assignmentResponse } from './assignment.ts';
 import { backupReportRoutes } from './backup-report.ts';
 import { volumeBackupRoutes } from './backups.ts';
@@ -28,7 +28,6 @@ import { imageVolumeRoutes } from './image-volumes.ts';
 import { moveRoutes } from './moves.ts';
 import { removalRoutes } from './removal.ts';
 import { visibleStore, volumeNameOf } from './volume-lookup.ts';
-import { inspectedVolume, listedVolumes } from './volume-responses.ts';
 import { copiesLimitMs, listLimitMs, withSizes } from './volume-sizes.ts';
 
 const routers: readonly ((host: ApiHost) => Router)[] = [
@@ -70,13 +69,6 @@ function readingRoutes(host: ApiHost): Router {
     ]);
     const { Size, ChangedAt } = Copies.find(({ Status }) => Status === 'current') ?? {};
     response.json({ ...volume, Size, ChangedAt, Copies, OldCopies });
-  });
-  routes.get('/swarm/volume-warnings', async (request, response) => {
-    const { store } = await managedCluster(host, request);
-    await streamList(
-      response,
-      store.list('service').flatMap((service) => mountWarnings(store, service)),
-    );
   });
   return routes;
 }

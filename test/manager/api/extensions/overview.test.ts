@@ -12,7 +12,7 @@ describe('api: overview and usage', () => {
 
   it('sends a changed task with its service, and again when time changes its reason', () => {
     const { host } = cluster;
-    const rows = new ChangedRows(host.store);
+    const rows = new ChangedRows(host.store, () => []);
     host.store.onCommit((commit) => commit.kind === 'changed' && rows.note(commit));
     const changedAt = (now: number) => {
       rows.checkReasons(now);

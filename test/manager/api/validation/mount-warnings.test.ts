@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { MountWarning } from '../../../../proto/api/volumes.ts';
+import type { Problem } from '../../../../proto/api/problems.ts';
 import { labelsOf, succeeds } from '../access/two-stacks.ts';
 import { mountingSpec, TestVolumes, volumeMount } from '../extensions/volumes/test-volumes.ts';
 import { TestApi } from '../host.ts';
@@ -79,7 +79,8 @@ describe('API: warnings about mounts', () => {
       const { Warnings = [] } = (
         await succeeds(cluster.api.post('/services/create', mountingSpec('web', mounts, more)))
       ).json;
-      const later: MountWarning[] = (await cluster.api.get('/swarm/volume-warnings')).json;
+      const problems: Problem[] = (await cluster.api.get('/swarm/problems')).json;
+      const later = problems.filter((one) => one.Kind === 'configuration' && one.Object.Name === 'web');
       assert.deepEqual([Warnings.length, later.length], warning ? [1, 1] : [0, 0], Warnings.join('\n'));
       if (warning) assert.match(Warnings[0], warning);
     });

@@ -7,25 +7,18 @@ import type {
   ListedVolume,
   ListedVolumeUser,
   VolumeState,
-} from '../../../../proto/api/volumes.ts';
-import { nodeName } from '../../../../proto/objects/node.ts';
-import { type ClusterNode, stackLabel, type Volume } from '../../../../proto/objects/objects.ts';
-import { isSlotPin, volumeMountsOf } from '../../../../proto/options/volume-mounts.ts';
-import { oldCopyKeptMs, oldCopyName, timeOfOldCopy } from '../../../../proto/volumes/copy-names.ts';
-import { stackOfVolume } from '../../../model/access/ownership.ts';
-import type { View } from '../../../model/view.ts';
-import { claimsOfTask, volumeNamed } from '../../../model/volumes/claims.ts';
-import {
-  copyOn,
-  damageOf,
-  mayHoldData,
-  nodesWithData,
-  ownerName,
-  reportsVolumes,
-} from '../../../model/volumes/copies.ts';
-import { candidatesFor } from '../../../model/volumes/location.ts';
-import { presentUsersOf } from '../../../model/volumes/present-users.ts';
-import { boundUsersOf, namesPlacedWith } from '../../../model/volumes/users.ts';
+} from '../../proto/api/volumes.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import { type ClusterNode, stackLabel, type Volume } from '../../proto/objects/objects.ts';
+import { isSlotPin, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
+import { oldCopyKeptMs, oldCopyName, timeOfOldCopy } from '../../proto/volumes/copy-names.ts';
+import { stackOfVolume } from './access/ownership.ts';
+import type { View } from './view.ts';
+import { claimsOfTask, volumeNamed } from './volumes/claims.ts';
+import { copyOn, damageOf, mayHoldData, nodesWithData, ownerName, reportsVolumes } from './volumes/copies.ts';
+import { candidatesFor } from './volumes/location.ts';
+import { presentUsersOf } from './volumes/present-users.ts';
+import { boundUsersOf, namesPlacedWith } from './volumes/users.ts';
 
 /** The recorded volumes, and the names that wait for a choice. */
 export function listedVolumes(view: View): ListedVolume[] {
@@ -33,6 +26,17 @@ export function listedVolumes(view: View): ListedVolume[] {
     ...view.list('volume').map((volume) => listedVolume(view, volume)),
     ...ambiguousNames(view).map((name) => ambiguousVolume(view, name)),
   ];
+}
+
+/** The volumes that tasks can't use, each with the node that has it. */
+export function volumesWithProblems(view: View) {
+  const all = [
+    ...view.list('volume').map((one) => ({ Name: one.Spec.Name, NodeID: one.NodeID, ...stateOf(view, one) })),
+    ...ambiguousNames(view).map((name) => ({ ...ambiguousVolume(view, name), NodeID: undefined })),
+  ];
+  return all.flatMap(({ Name, NodeID, Problem }) =>
+    Problem ? [{ name: Name, problem: Problem, node: view.get('node', NodeID) }] : [],
+  );
 }
 
 export function listedVolume(view: View, volume: Volume): ListedVolume {

@@ -1,5 +1,5 @@
 /** The commands that give a host what its networks lack. Pure. */
-import type { NetworkCause } from '../../proto/objects/node-labels.ts';
+import type { NetworkCause } from '../objects/node-labels.ts';
 
 const commands = new Map<string, string>([
   ['br_netfilter', 'modprobe br_netfilter'],

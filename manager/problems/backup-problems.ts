@@ -1,0 +1,53 @@
+/** Backups that failed, are overdue, or can't run. Pure. */
+import type { BackupStatus } from '../../proto/api/backups.ts';
+import type { Problem, ProblemObject } from '../../proto/api/problems.ts';
+import type { Service } from '../../proto/objects/objects.ts';
+import { changedAtMs, problemOf, theCluster } from '../../proto/problems/problem.ts';
+import { serviceObject } from '../../proto/problems/shared-rules.ts';
+import type { View } from '../model/view.ts';
+import { scheduleObstacle } from '../model/volumes/backup-status.ts';
+
+export function scheduleProblems(view: View, service: Service): Problem[] {
+  const obstacle = scheduleObstacle(view, service);
+  if (obstacle === undefined) return [];
+  return [
+    problemOf(serviceObject(service), 'backup', {
+      Cause: `it has a backup schedule, but ${obstacle}`,
+      Remedies: [
+        `backups need a target (shoal swarm update --backup-target TARGET --backup-secret SECRET), and volumes of the service's stack that "shoal volume ls" lists`,
+        `to remove the schedule: shoal service update --backup '' ${service.Spec.Name}`,
+      ],
+      sinceMs: changedAtMs(service),
+    }),
+  ];
+}
+
+export function backupProblems(status: BackupStatus): Problem[] {
+  const { Volume, LastSuccess, LastError, Schedule, IsOverdue } = status;
+  const found = (Cause: string, since: string, ...Remedies: string[]) => [
+    problemOf(Volume ? volumeObject(Volume) : theCluster, 'backup', {
+      Cause,
+      Remedies,
+      sinceMs: Date.parse(since),
+    }),
+  ];
+  const command = Volume ? `shoal volume backup ${Volume}` : 'shoal backup upload';
+  const lastGood = LastSuccess ? `the last good one is of ${LastSuccess.At}` : 'none has succeeded yet';
+  if (LastError) {
+    const cause = `its backup failed at ${LastError.At}, and ${lastGood}: ${LastError.Message}`;
+    return found(cause, LastError.DueSince ?? LastError.At, `fix the cause, then run: ${command}`);
+  }
+  if (IsOverdue && Schedule) {
+    const cause = `its backup was due at ${Schedule.DueAt} and has not been made; ${lastGood}`;
+    const look = Volume ? [`see what holds it up: shoal volume inspect --pretty ${Volume}`] : [];
+    return found(cause, Schedule.DueAt, ...look, command);
+  }
+  if (!LastSuccess?.Warning) return [];
+  const cause = `its last backup succeeded, but old snapshots were not removed: ${LastSuccess.Warning}`;
+  return found(cause, LastSuccess.At, `the next backup tries again: ${command}`);
+}
+
+/** By name, because a volume can have a problem before it has a record. */
+export function volumeObject(Name: string): ProblemObject {
+  return { Type: 'volume', ID: '', Name };
+}

@@ -1,0 +1,89 @@
+/** Keeps the list of problems current on a manager. It examines only the tasks of services that are not settled. */
+import type { Problem } from '../../proto/api/problems.ts';
+import type { ServiceId } from '../../proto/objects/ids.ts';
+import type { Clock, Timer } from '../../proto/runtime/runtime.ts';
+import { runInSlices } from '../event-loop/time-slicing.ts';
+import type { Commit, StoreEvent } from '../model/store-event.ts';
+import type { View } from '../model/view.ts';
+import { problemsOf, withKnownStarts } from './problems.ts';
+import { isSettled } from './service-problems.ts';
+
+/** Without a commit, the list is reused for this long. */
+const reuseMs = 1_000;
+const refreshMs = 5_000;
+/** In a very large cluster, refreshing takes at most this share of the time. */
+const refreshShare = 0.002;
+
+export class ProblemList {
+  readonly #view: View;
+  readonly #clock: Clock;
+  /** Undefined: all services. */
+  #unsettled: Set<ServiceId> | undefined;
+  #last: { readonly problems: readonly Problem[]; readonly index: number; readonly atMs: number } | undefined;
+  #timer: Timer | undefined;
+  #isStopped = false;
+
+  constructor(view: View, clock: Clock) {
+    this.#view = view;
+    this.#clock = clock;
+  }
+
+  list(): readonly Problem[] {
+    const { index } = this.#view;
+    const atMs = this.#clock.monotonicMs();
+    if (this.#last?.index === index && atMs - this.#last.atMs < reuseMs) return this.#last.problems;
+    for (const _step of this.#dropSettled());
+    const now = this.#clock.now();
+    const services = [...this.#candidates()].flatMap((id) => this.#view.get('service', id) ?? []);
+    services.sort((left, right) => left.Spec.Name.localeCompare(right.Spec.Name));
+    const problems = withKnownStarts(problemsOf(this.#view, now, services), this.#last?.problems ?? [], now);
+    this.#last = { problems, index, atMs };
+    return problems;
+  }
+
+  onCommit(commit: Commit): void {
+    if (commit.kind === 'restored') this.#unsettled = undefined;
+    else if (this.#unsettled)
+      for (const event of commit.events) for (const id of this.#servicesOf(event)) this.#unsettled.add(id);
+  }
+
+  /** Looks from time to time also when nobody asks, because the state does not have the start of every problem. */
+  keepCurrent(waitMs = refreshMs): void {
+    this.#timer = this.#clock.after(waitMs, async () => {
+      const startMs = this.#clock.monotonicMs();
+      await runInSlices(this.#clock, this.#dropSettled(), () => this.#isStopped);
+      if (this.#isStopped) return;
+      this.list();
+      this.keepCurrent(Math.max(refreshMs, (this.#clock.monotonicMs() - startMs) / refreshShare));
+    });
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  #servicesOf(event: StoreEvent): ServiceId[] {
+    if (event.kind === 'task') return [event.object.ServiceID];
+    if (event.kind === 'service') return [event.object.ID];
+    if (event.kind !== 'node') return [];
+    const { op, object, previous } = event;
+    const isSame =
+      op === 'update' && object.Status.State === previous?.Status.State && object.Spec === previous.Spec;
+    return isSame ? [] : this.#view.find('task', 'node', object.ID).map(({ ServiceID }) => ServiceID);
+  }
+
+  #candidates(): Set<ServiceId> {
+    this.#unsettled ??= new Set(this.#view.list('service').map(({ ID }) => ID));
+    return this.#unsettled;
+  }
+
+  *#dropSettled(): Generator<void> {
+    const candidates = this.#candidates();
+    for (const id of [...candidates]) {
+      const service = this.#view.get('service', id);
+      if (!service || isSettled(this.#view, service, this.#clock.now())) candidates.delete(id);
+      yield;
+    }
+  }
+}

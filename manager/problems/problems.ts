@@ -1,0 +1,80 @@
+/**
+ * The list of problems. In: the store and the time. Out: what is wrong, each with its object, cause, start and
+ * remedies. `doctor`, `why`, the dashboard, metrics and notifications all show this list. Pure.
+ */
+import type { Problem } from '../../proto/api/problems.ts';
+import type { Service } from '../../proto/objects/objects.ts';
+import { changedAtMs, problemOf } from '../../proto/problems/problem.ts';
+import { serviceObject, sharedProblems } from '../../proto/problems/shared-rules.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
+import { listUsers } from '../model/access/users.ts';
+import type { View } from '../model/view.ts';
+import { volumesWithProblems } from '../model/volume-descriptions.ts';
+import { backupStatuses } from '../model/volumes/backup-status.ts';
+import { mountWarnings } from '../model/volumes/mount-warnings.ts';
+import { backupProblems, scheduleProblems, volumeObject } from './backup-problems.ts';
+import { serviceProblems } from './service-problems.ts';
+
+/** The most likely causes of other problems come first. `unsettled`: the services whose tasks have to be examined. */
+export function problemsOf(view: View, now: number, unsettled = view.list('service')): Problem[] {
+  const examined = {
+    nodes: view.list('node'),
+    networks: view.list('network').map(({ ID, Spec, IPAMOptions }) => ({
+      ID,
+      Name: Spec.Name,
+      isIngress: Spec.Ingress === true,
+      configs: IPAMOptions.Configs,
+    })),
+    users: listUsers(view).map(({ Name, Certificate }) => ({ Name, ExpiresAt: Certificate.ExpiresAt })),
+  };
+  const all = [
+    ...sharedProblems(examined, now),
+    ...volumeProblems(view, now),
+    ...unsettled.flatMap((service) => serviceProblems(view, service, now)),
+    ...backupStatuses(view, now).flatMap(backupProblems),
+    ...view
+      .list('service')
+      .flatMap((service) => [...scheduleProblems(view, service), ...mountProblems(view, service)]),
+  ];
+  return [...groupBy(all, ({ ID }) => ID).values()].flatMap(numbered);
+}
+
+/** An object can have several problems on one topic. */
+function numbered(problems: readonly Problem[]): Problem[] {
+  return problems.map((problem, at) => (at === 0 ? problem : { ...problem, ID: `${problem.ID}/${at + 1}` }));
+}
+
+function volumeProblems(view: View, now: number): Problem[] {
+  return volumesWithProblems(view).map(({ name, problem, node }) =>
+    problemOf(volumeObject(name), 'volume', {
+      Cause: problem.Message,
+      Remedies: problem.Remedies,
+      sinceMs: node ? (node.Private.DownSince ?? changedAtMs(node)) : now,
+    }),
+  );
+}
+
+function mountProblems(view: View, service: Service): Problem[] {
+  return mountWarnings(view, service).map(({ Message, Remedy }) =>
+    problemOf(serviceObject(service), 'configuration', {
+      topic: 'mounts',
+      Cause: Message,
+      Remedies: [Remedy],
+      sinceMs: changedAtMs(service),
+    }),
+  );
+}
+
+/** A problem that lasts keeps the earliest start that was known for it. No start is in the future. */
+export function withKnownStarts(
+  problems: readonly Problem[],
+  before: readonly Problem[],
+  now: number,
+): Problem[] {
+  const known = new Map(before.filter(({ IsPlanned }) => !IsPlanned).map(({ ID, Since }) => [ID, Since]));
+  const present = new Date(now).toISOString();
+  return problems.map((problem) => {
+    const Since = [problem.Since, known.get(problem.ID) ?? present, present].sort()[0]!;
+    return Since === problem.Since ? problem : { ...problem, Since };
+  });
+}

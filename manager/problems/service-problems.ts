@@ -1,0 +1,258 @@
+/** Problems with the tasks of a service: replicas that don't run, crash loops, stuck updates and failed jobs. Pure. */
+import type { Problem, ProblemKind } from '../../proto/api/problems.ts';
+import type { Service, Task } from '../../proto/objects/objects.ts';
+import { changedAtMs, type Details, problemOf } from '../../proto/problems/problem.ts';
+import { pausedUpdate, serviceObject } from '../../proto/problems/shared-rules.ts';
+import { formatDurationMs } from '../../proto/syntax/duration.ts';
+import { stableRunMs } from '../model/services/failures.ts';
+import { isRecent } from '../model/stored-time.ts';
+import { explainLimit, reasonOf } from '../model/task-reason.ts';
+import type { View } from '../model/view.ts';
+import { endedByItself, isStartingAsAsked, runs, type SlotState, slotStates } from './slot-states.ts';
+
+/** Tasks take a moment to start, and the default restart delay is 5 s. */
+export const graceMs = 10_000;
+/** A start that a user asked for may take this long, to pull its image and become healthy. */
+const longestStartMs = 5 * 60_000;
+const failuresOfLoop = 3;
+/** A program that exits with 0 and is started again after such a delay is meant to run from time to time. */
+const periodicDelayMs = 30_000;
+
+interface Scene {
+  readonly view: View;
+  readonly service: Service;
+  readonly name: string;
+  readonly now: number;
+  readonly slots: readonly SlotState[];
+  readonly empty: readonly SlotState[];
+  /** How many slots should be filled. */
+  readonly wanted: number;
+  readonly filled: number;
+}
+
+type Found = Details & { readonly kind: ProblemKind };
+
+export function serviceProblems(view: View, service: Service, now: number): Problem[] {
+  const scene = sceneOf(view, service, now);
+  const replicas = crashLoop(scene) ?? failedRuns(scene) ?? noRestart(scene) ?? missingReplicas(scene);
+  const update = pausedUpdate(service) ?? (replicas ? undefined : waitingUpdate(scene));
+  return [
+    // These kinds turn into each other while the service stays down.
+    ...(replicas ? [problemOf(serviceObject(service), replicas.kind, { topic: 'tasks', ...replicas })] : []),
+    ...(update ? [update] : []),
+  ];
+}
+
+/** Whether the service has no problem with its tasks, and gets none only because time passes. */
+export function isSettled(view: View, service: Service, now: number): boolean {
+  const scene = sceneOf(view, service, now);
+  const isWaiting = scene.slots.some(({ task }) => !runs(view, task) && task.Status.State !== 'complete');
+  if (isWaiting || scene.filled < scene.wanted) return false;
+  return !(crashLoop(scene) ?? failedRuns(scene) ?? pausedUpdate(service));
+}
+
+function sceneOf(view: View, service: Service, now: number): Scene {
+  const slots = slotStates(view, service);
+  const empty = slots.filter(({ isFilled }) => !isFilled);
+  const { Replicated } = service.Spec.Mode;
+  const wanted = Replicated ? (Replicated.Replicas ?? 1) : slots.length;
+  return {
+    view,
+    service,
+    name: service.Spec.Name,
+    now,
+    slots,
+    empty,
+    wanted,
+    filled: slots.length - empty.length,
+  };
+}
+
+function countOf({ service, filled, wanted }: Scene): string {
+  if (service.JobStatus) return `${wanted - filled} of its ${wanted} tasks can’t run`;
+  return `${filled} of ${wanted} replicas ${filled === 1 ? 'runs' : 'run'}`;
+}
+
+function earliest(slots: readonly SlotState[], timeOf: (slot: SlotState) => number): SlotState | undefined {
+  return slots.reduce<SlotState | undefined>(
+    (first, slot) => (first && timeOf(first) <= timeOf(slot) ? first : slot),
+    undefined,
+  );
+}
+
+function emptySinceOf({ emptySinceMs }: SlotState): number {
+  return emptySinceMs;
+}
+
+/** A loop has ended when a task has run more than twice as long as the one before. */
+function isLooping({ view, now }: Scene, { task, failures, isFinished }: SlotState): boolean {
+  if (isFinished || !failures || failures.Count < failuresOfLoop || failures.Last.State === 'rejected')
+    return false;
+  if (task.DesiredState === 'complete' && task.Status.State === 'complete') return false;
+  if (runs(view, task))
+    return isRecent(task.Private.RunningSince ?? now, 2 * failures.Last.RanMs + graceMs, now);
+  // A task that can't be placed, or whose node is down, has another problem now.
+  return endedByItself(task) || (!task.Status.Err && view.get('node', task.NodeID)?.Status.State !== 'down');
+}
+
+function isPeriodic({ service }: Scene, { failures }: SlotState): boolean {
+  const delayMs = (service.Spec.TaskTemplate.RestartPolicy?.Delay ?? 0) / 1e6;
+  return failures?.Last.State === 'complete' && delayMs >= periodicDelayMs;
+}
+
+function crashLoop(scene: Scene): Found | undefined {
+  const looping = scene.slots.filter((slot) => isLooping(scene, slot) && !isPeriodic(scene, slot));
+  const failures = earliest(looping, (slot) => slot.failures!.Since)?.failures;
+  if (!failures) return undefined;
+  const { Count, Since, Last } = failures;
+  const which = scene.wanted > 1 ? ` of ${looping.length} of its ${scene.wanted} replicas` : '';
+  const after = Last.RanMs >= 1_000 ? ` after ${formatDurationMs(Last.RanMs)}` : '';
+  return {
+    kind: 'crash-loop',
+    Cause: `crash loop${which}: ${Count} tasks in a row have ended, the last one${after} with: ${Last.Text}`,
+    Remedies: [`to see its last log lines: shoal service why ${scene.name}`, ...wayBack(scene)],
+    sinceMs: Since,
+    TaskID: Last.ID,
+  };
+}
+
+function wayBack({ service, name }: Scene): string[] {
+  const canGoBack = service.PreviousSpec && service.UpdateStatus?.State.startsWith('rollback') === false;
+  return canGoBack ? [`if its last update is the cause: shoal service rollback ${name}`] : [];
+}
+
+/** Lasts until a run completes. */
+function failedRuns({ view, service, name }: Scene): Found | undefined {
+  const ended = (service.Private.Cron?.Runs ?? []).filter(({ Outcome }) =>
+    ['failed', 'complete'].includes(Outcome),
+  );
+  const failed = ended.slice(ended.findLastIndex(({ Outcome }) => Outcome === 'complete') + 1);
+  const [first, last] = [failed[0], failed.at(-1)];
+  if (!first || !last) return undefined;
+  const task = view
+    .find('task', 'service', service.ID)
+    .findLast(({ Status }) => Status.State === 'failed' || Status.State === 'rejected');
+  const which = failed.length > 1 ? `last ${failed.length} scheduled runs` : 'last scheduled run';
+  return {
+    kind: 'job-failed',
+    Cause: `its ${which} failed${task?.Status.Err ? `: ${task.Status.Err}` : ''}`,
+    Remedies: [`to see its last log lines: shoal service why ${name}`, `shoal service runs ${name}`],
+    sinceMs: first.EndedAt ?? first.ScheduledAt,
+    TaskID: task?.ID,
+  };
+}
+
+function noRestart(scene: Scene): Found | undefined {
+  const { view, service, name, now } = scene;
+  const isUpdating = ['updating', 'rollback_started'].includes(service.UpdateStatus?.State ?? '');
+  // An update starts tasks in these slots again. A scheduled job's run has its outcome.
+  if (isUpdating || service.Private.Cron || scene.filled >= scene.wanted) return undefined;
+  const finished = scene.empty.filter((slot) => slot.isFinished && refusingPolicy(view, slot.task));
+  const failed = finished.filter((slot) => !hasDoneItsWork(slot));
+  const slot =
+    earliest(failed, emptySinceOf) ?? (finished.length === scene.empty.length ? finished[0] : undefined);
+  if (!slot) return undefined;
+  const { task, failures } = slot;
+  const end = endedByItself(task) ? failures!.Last.Text : stopReason(view, slot, now);
+  const what = service.JobStatus ? 'the job has failed' : `${countOf(scene)}, and no task will be started`;
+  const remove = service.Spec.Mode.Replicated ? `scale ${name}=0` : `rm ${name}`;
+  return {
+    kind: service.JobStatus ? 'job-failed' : 'restarts-exhausted',
+    Cause: `${what}, because ${refusingPolicy(view, task)}. Its last task ended: ${end}`,
+    Remedies: [
+      `to start it again: shoal service update --force ${name}`,
+      `to see its last log lines: shoal service why ${name}`,
+      `if it is no longer needed: shoal service ${remove}`,
+    ],
+    sinceMs: slot.emptySinceMs,
+    isPlanned: failed.length === 0,
+    TaskID: task.ID,
+  };
+}
+
+/** Compose files often have a service that prepares something and exits. */
+function hasDoneItsWork({ task, failures }: SlotState): boolean {
+  return task.Status.State === 'complete' && failures?.Count === 1 && failures.Last.RanMs < stableRunMs;
+}
+
+/** The part of its restart policy because of which a task has no successor. */
+function refusingPolicy(view: View, task: Task): string | undefined {
+  const { Condition, MaxAttempts } =
+    view.get('revision', task.RevisionID)?.Spec.TaskTemplate.RestartPolicy ?? {};
+  if (Condition === 'none' || (Condition === 'on-failure' && task.Status.State === 'complete'))
+    return `its restart condition is ${Condition}`;
+  if (!MaxAttempts || !endedByItself(task)) return undefined;
+  return `its restart policy allows ${MaxAttempts} ${MaxAttempts === 1 ? 'attempt' : 'attempts'}`;
+}
+
+function stopReason(view: View, { task }: SlotState, now: number): string {
+  const order = task.Private.History?.find(({ Desired }) => Desired === 'shutdown');
+  return order?.Text ?? (reasonOf(view, task, now) || 'it was stopped');
+}
+
+function missingReplicas(scene: Scene): Found | undefined {
+  const { view, service, name, now } = scene;
+  if (scene.filled >= scene.wanted) return undefined;
+  const late = scene.empty.filter(
+    ({ emptySinceMs, isFinished }) =>
+      !isRecent(emptySinceMs, graceMs, now) && !(isFinished && service.JobStatus),
+  );
+  const unexpected = late.filter((slot) => !isExpected(scene, slot));
+  const slot = earliest(unexpected, emptySinceOf) ?? earliest(late, emptySinceOf);
+  if (!slot) return slotsWithoutTasks(scene);
+  const { task, failures } = slot;
+  const lacksAddress = task.Status.State === 'new' && task.Status.Err !== undefined;
+  const hasFailed = failures !== undefined && failures.Last.State !== 'complete';
+  return {
+    kind: lacksAddress ? 'addresses-exhausted' : 'missing-replicas',
+    Cause: `${countOf(scene)}: ${reasonOfSlot(view, slot, now)}`,
+    Remedies: [`shoal service why ${name}`, ...(unexpected.length > 0 ? wayBack(scene) : [])],
+    sinceMs: slot.emptySinceMs,
+    isPlanned: unexpected.length === 0,
+    TaskID: hasFailed && failures.Last.State !== 'rejected' ? failures.Last.ID : undefined,
+  };
+}
+
+function isExpected(scene: Scene, slot: SlotState): boolean {
+  const { view, now } = scene;
+  const { task, emptySinceMs } = slot;
+  if (isPeriodic(scene, slot)) return !task.Status.Err;
+  return isStartingAsAsked(view, task) && isRecent(emptySinceMs, longestStartMs, now);
+}
+
+/** For a task that keeps failing, the failure says more than the restart delay that its successor waits for. */
+function reasonOfSlot(view: View, { task, failures, isFinished }: SlotState, now: number): string {
+  const isOnLostNode = view.get('node', task.NodeID)?.Status.State === 'down';
+  const hasOwnReason = isOnLostNode || (task.Status.Err !== undefined && !endedByItself(task));
+  if (failures && !hasOwnReason && (failures.Last.State !== 'complete' || endedByItself(task)))
+    return `last failure: ${failures.Last.Text}`;
+  return isFinished ? 'waiting for the managers to start another task' : reasonOf(view, task, now);
+}
+
+function slotsWithoutTasks(scene: Scene): Found | undefined {
+  const { view, service, name, now } = scene;
+  const sinceMs = changedAtMs(service);
+  if (scene.slots.length >= scene.wanted || isRecent(sinceMs, graceMs, now)) return undefined;
+  const reason = explainLimit(view, service) ?? 'waiting for the managers to create its tasks';
+  const Cause = `${countOf(scene)}: ${reason}`;
+  return { kind: 'missing-replicas', Cause, Remedies: [`shoal service why ${name}`], sinceMs };
+}
+
+/** The old tasks still run, and a new one does not start. */
+function waitingUpdate(scene: Scene): Problem | undefined {
+  const { view, service, name, now } = scene;
+  const state = service.UpdateStatus?.State;
+  if (state !== 'updating' && state !== 'rollback_started') return undefined;
+  const waitsSince = ({ task, failures }: SlotState) => failures?.Since ?? Date.parse(task.CreatedAt);
+  const waiting = scene.slots.filter((slot) => {
+    if (!slot.isFilled || slot.isFinished || runs(view, slot.task)) return false;
+    return !isRecent(waitsSince(slot), isStartingAsAsked(view, slot.task) ? longestStartMs : graceMs, now);
+  });
+  const slot = earliest(waiting, waitsSince);
+  if (!slot) return undefined;
+  return problemOf(serviceObject(service), 'update-stuck', {
+    Cause: `its ${state === 'updating' ? 'update' : 'rollback'} can’t continue: ${reasonOfSlot(view, slot, now)}`,
+    Remedies: [`shoal service why ${name}`, ...wayBack(scene)],
+    sinceMs: waitsSince(slot),
+  });
+}

@@ -1,0 +1,151 @@
+/** Problems of one node, from what the managers have stored about it. Pure. */
+import type { Problem, ProblemKind } from '../api/problems.ts';
+import { nodeName } from '../objects/node.ts';
+import {
+  dataPlaneCauseLabel,
+  dataPlaneLimitsLabel,
+  dataPlaneMissingLabel,
+  encryptionCauseLabel,
+  encryptionMissingLabel,
+  engineDiskLabel,
+  engineUnavailableLabel,
+} from '../objects/node-labels.ts';
+import { formatDurationMs } from '../syntax/duration.ts';
+import { isOurs, type NamedNode } from './examined-nodes.ts';
+import { networkRemedy } from './network-remedies.ts';
+import { changedAtMs, type Details, problemOf } from './problem.ts';
+
+/** The oldest engine that is tested. */
+const oldestEngine = [20, 10] as const;
+/** A refused daemon asks again only when it restarts, so the managers can't tell when its host is gone. */
+const duplicateShownMs = 3_600_000;
+
+type Found = readonly [Kind: ProblemKind, Cause: string, Remedies: string[], rest?: Partial<Details>];
+
+/** `all` includes the node itself. */
+export function nodeProblems(named: NamedNode, all: readonly NamedNode[], nowMs: number): Problem[] {
+  const { node, name } = named;
+  const found =
+    node.Status.State === 'down'
+      ? [down(named)]
+      : [...reachability(named), ...host(named), ...networks(named)];
+  return [...duplicate(named, all, nowMs), ...found].map(([Kind, Cause, Remedies, rest]) =>
+    problemOf({ Type: 'node', ID: node.ID, Name: name }, Kind, {
+      Cause,
+      Remedies,
+      sinceMs: changedAtMs(node),
+      ...rest,
+    }),
+  );
+}
+
+function down({ node, reference }: NamedNode): Found {
+  const { Status, ManagerStatus, Private } = node;
+  const since = { sinceMs: Private?.DownSince ?? changedAtMs(node) };
+  const remove = `shoal node rm ${reference}`;
+  if (Status.HasLeft) return ['node-down', Status.Message ?? 'it has left the swarm', [remove], since];
+  const remedies = [
+    `on ${nodeName(node)}: systemctl start ${isOurs(node) ? 'shoald' : 'docker'}`,
+    'if it is running: check its clock, and let it reach the managers’ port (2377/tcp by default)',
+    `if it is gone: ${ManagerStatus ? `shoal node demote ${reference} && ` : ''}${remove}`,
+  ];
+  return ['node-down', `it is down${Status.Message ? `: ${Status.Message}` : ''}`, remedies, since];
+}
+
+function reachability({ node }: NamedNode): Found[] {
+  const { Status, ManagerStatus } = node;
+  const host = nodeName(node);
+  if (Status.RestartingUntil !== undefined) {
+    const remedy = `if it does not come back, on ${host}: systemctl status shoald`;
+    return [['node-down', Status.Message ?? 'its daemon restarts', [remedy], { isPlanned: true }]];
+  }
+  if (!ManagerStatus || ManagerStatus.Reachability === 'reachable') return [];
+  const remedy = `run "shoal info" on ${host}, which may be stopped or locked, and allow 2377/tcp between managers`;
+  // A manager that has failed is first unreachable and then down, which is one problem.
+  const topic = 'node-down';
+  return [
+    [
+      'manager-unreachable',
+      ManagerStatus.Problem ?? 'the other managers can’t reach it',
+      [remedy],
+      { topic },
+    ],
+  ];
+}
+
+function host({ node, reference }: NamedNode): Found[] {
+  const { Description, ClockAheadMs, Private, Spec } = node;
+  const { EngineVersion, Labels = {} } = Description.Engine;
+  const on = `on ${nodeName(node)}`;
+  const found: Found[] = [];
+  if (ClockAheadMs !== undefined) {
+    const difference = `${formatDurationMs(Math.abs(ClockAheadMs))} ${ClockAheadMs > 0 ? 'ahead of' : 'behind'}`;
+    found.push([
+      'clock',
+      `its clock is ${difference} the leader’s`,
+      ['timedatectl set-ntp true, on both hosts'],
+    ]);
+  }
+  const [silence, disk] = [Labels[engineUnavailableLabel], Labels[engineDiskLabel]];
+  if (silence) {
+    const since = { sinceMs: Private?.EngineDownSince ?? changedAtMs(node) };
+    const remedy = `${on}: systemctl restart docker`;
+    found.push(['engine', `its container engine does not answer: ${silence}`, [remedy], since]);
+  }
+  if (disk) {
+    const remedies = [`${on}: docker system df`, 'to remove unused untagged images: shoal doctor --fix'];
+    found.push(['disk-full', disk, remedies, { Fix: { action: 'prune-images', nodeId: node.ID } }]);
+  }
+  if (isOutdated(EngineVersion)) {
+    const cause = `its Docker Engine is ${EngineVersion}; the oldest supported version is ${oldestEngine.join('.')}`;
+    const remedies = [
+      `shoal node update --availability drain ${reference}`,
+      `${on}: apt-get install --only-upgrade docker-ce (or docker.io)`,
+      `shoal node update --availability ${Spec.Availability} ${reference}`,
+    ];
+    found.push(['configuration', cause, remedies, { topic: 'engine-version' }]);
+  }
+  return found;
+}
+
+function isOutdated(version: string): boolean {
+  const match = /^(\d+)\.(\d+)/.exec(version);
+  if (!match) return false;
+  const [major, minor] = [Number(match[1]), Number(match[2])];
+  return major < oldestEngine[0] || (major === oldestEngine[0] && minor < oldestEngine[1]);
+}
+
+function networks({ node, reference }: NamedNode): Found[] {
+  const labels = node.Description.Engine.Labels ?? {};
+  const lacking = (topic: string, lack: string | undefined, causeLabel: string): Found[] => {
+    const remedy = lack && networkRemedy(nodeName(node), lack, labels[causeLabel]);
+    return remedy ? [['network', lack, [remedy], { topic }]] : [];
+  };
+  const [missing, unencrypted] = [labels[dataPlaneMissingLabel], labels[encryptionMissingLabel]];
+  // The limits of a node without networks follow from that.
+  const limits = missing ? `no networks between hosts: ${missing}` : labels[dataPlaneLimitsLabel];
+  return [
+    ...lacking('data-plane', limits, dataPlaneCauseLabel),
+    ...lacking('encryption', unencrypted && `no encrypted networks: ${unencrypted}`, encryptionCauseLabel),
+    ...(node.Problems ?? []).map(({ Message, NetworkID, ServiceID, Port, Since }): Found => {
+      const topic = ['network', NetworkID, ServiceID, Port].filter(Boolean).join('/');
+      const remedy = `shoal node inspect --pretty ${reference}`;
+      return ['network', Message, [remedy], { topic, sinceMs: Date.parse(Since) }];
+    }),
+  ];
+}
+
+function duplicate({ node }: NamedNode, all: readonly NamedNode[], nowMs: number): Found[] {
+  if (node.Duplicate === undefined) return [];
+  const { Addr, RefusedAt } = node.Duplicate;
+  const hasJoined = all.some(({ node: { Status } }) => Status.Addr === Addr && Status.State === 'ready');
+  const sinceMs = Date.parse(RefusedAt);
+  if (hasJoined || nowMs - sinceMs > duplicateShownMs) return [];
+  const leave = `shoal swarm leave${node.Spec.Role === 'manager' ? ' --force' : ''}`;
+  const cause = `two hosts have the same node id: ${node.Status.Addr} runs as this node, and ${Addr} was refused at ${RefusedAt}`;
+  const remedies = [
+    `if ${Addr} is the copy, on it: ${leave}, then join it again`,
+    `if ${node.Status.Addr} is the copy: stop shoald there and delete its data directory, then on ${Addr}: systemctl restart shoald`,
+  ];
+  return [['configuration', cause, remedies, { topic: 'duplicate', sinceMs }]];
+}

@@ -1,0 +1,240 @@
+import assert from 'node:assert/strict';
+import { ProblemList } from '../../../manager/problems/problem-list.ts';
+import { problemsOf } from '../../../manager/problems/problems.ts';
+import type { Problem } from '../../../proto/api/problems.ts';
+import type { ServiceSpec, Task } from '../../../proto/objects/objects.ts';
+import type { TaskState } from '../../../proto/objects/task-state.ts';
+import type { Clock } from '../../../proto/runtime/runtime.ts';
+import { makeSpec } from '../orchestrator/world/objects.ts';
+import { World } from '../orchestrator/world/world.ts';
+
+const second = 1_000;
+const minute = 60_000;
+
+/** A service `web` on three nodes, and the list as a manager keeps it. */
+class Scene {
+  readonly world = new World();
+  readonly #list: ProblemList;
+
+  constructor(over: Parameters<typeof makeSpec>[0] = {}, Mode?: ServiceSpec['Mode']) {
+    const { world } = this;
+    this.#list = new ProblemList(world.store, {
+      now: () => world.now,
+      monotonicMs: () => world.now,
+    } as Clock);
+    world.store.onCommit((commit) => this.#list.onCommit(commit));
+    world.createService('web', { ...makeSpec(over), ...(Mode && { Mode }) }).settle();
+  }
+
+  /** Looking only at the services that changed must find the same as looking at all. */
+  problems(): Problem[] {
+    const listed = this.#list.list();
+    const withoutStart = (all: readonly Problem[]) => all.map(({ Since: _since, ...rest }) => rest);
+    assert.deepEqual(withoutStart(listed), withoutStart(problemsOf(this.world.store, this.world.now)));
+    return listed.filter((problem) => problem.Object.Type === 'service');
+  }
+
+  only(): Problem {
+    const problems = this.problems();
+    assert.equal(problems.length, 1, JSON.stringify(problems));
+    return problems[0]!;
+  }
+
+  end(task: Task, State: TaskState, Err?: string): void {
+    const Status = {
+      Timestamp: new Date(this.world.now).toISOString(),
+      State,
+      Message: '',
+      ...(Err && { Err }),
+    };
+    this.world.apply([{ op: 'merge', kind: 'task', id: task.ID, fields: { Status } }]);
+    this.world.settle();
+  }
+
+  /** Its first task runs for `runMs` and exits with 3, and the restart delay passes. */
+  crash(runMs: number): void {
+    this.world.run().pass(runMs);
+    this.end(this.world.running('web')[0]!, 'failed', 'task: non-zero exit (3)');
+    this.world.pass(5 * second);
+  }
+}
+
+const replicas = (Replicas: number) => ({ Mode: { Replicated: { Replicas } } });
+const restart = (RestartPolicy: NonNullable<ServiceSpec['TaskTemplate']['RestartPolicy']>) => ({
+  TaskTemplate: { RestartPolicy },
+});
+const nowhere = { Placement: { Constraints: ['node.labels.disk==ssd'] } };
+const withImage =
+  (Image: string, more = {}) =>
+  (spec: ServiceSpec) => ({
+    ...spec,
+    TaskTemplate: { ...spec.TaskTemplate, ContainerSpec: { Image }, ...more },
+  });
+
+describe('the list of problems', () => {
+  it('has no service that runs, is scaled to 0, has just been created, or restarts once', () => {
+    const scene = new Scene(replicas(3));
+    assert.deepEqual(scene.problems(), []);
+    scene.crash(minute);
+    assert.deepEqual(scene.problems(), []);
+    scene.world.run().scale('web', 0).runFor(minute);
+    assert.deepEqual(scene.problems(), []);
+  });
+
+  it('has replicas that find no node, with the reason and the start, until they run', () => {
+    const scene = new Scene({ ...replicas(3), TaskTemplate: nowhere });
+    const began = new Date(scene.world.now).toISOString();
+    scene.world.runFor(20 * second);
+    const { Kind, Cause, Since, Remedies, IsPlanned } = scene.only();
+    assert.deepEqual(
+      [Kind, Cause, Since, Remedies, IsPlanned],
+      [
+        'missing-replicas',
+        '0 of 3 replicas run: no suitable node',
+        began,
+        ['shoal service why web'],
+        undefined,
+      ],
+    );
+    scene.world.setNode('n1', { Spec: { Labels: { disk: 'ssd' } } }).run();
+    assert.deepEqual(scene.problems(), []);
+  });
+
+  for (const runMs of [0, 2 * second, 90 * second]) {
+    it(`has a crash loop of tasks that run ${runMs} ms, from its first failure on, until a task lasts`, () => {
+      const scene = new Scene();
+      const began = new Date(scene.world.now + runMs).toISOString();
+      for (let count = 0; count < 12; count += 1) scene.crash(runMs);
+      const [problem] = problemsOf(scene.world.store, scene.world.now).filter(
+        ({ Kind }) => Kind === 'crash-loop',
+      );
+      assert.match(
+        problem!.Cause,
+        /^crash loop: 12 tasks in a row have ended, .* task: non-zero exit \(3\)$/,
+      );
+      assert.equal(problem!.Since, began);
+      assert.equal(scene.world.task(problem!.TaskID!).Status.State, 'failed');
+      scene.world.run().pass(runMs);
+      assert.equal(scene.only().Kind, 'crash-loop');
+      scene.world.pass(runMs + 11 * second);
+      assert.deepEqual(scene.problems(), []);
+    });
+  }
+
+  it('does not take failures that are far apart for a loop', () => {
+    const scene = new Scene();
+    for (let count = 0; count < 5; count += 1) scene.crash(11 * minute);
+    assert.deepEqual(scene.problems(), []);
+  });
+
+  it('names the failure of tasks that are rejected, not the restart delay', () => {
+    const scene = new Scene();
+    for (let count = 0; count < 8; count += 1) {
+      scene.end(scene.world.schedule().active('web')[0]!, 'rejected', 'No such image: web:1');
+      scene.world.pass(5 * second);
+    }
+    const { Kind, Cause, Since } = scene.only();
+    assert.deepEqual(
+      [Kind, Cause],
+      ['missing-replicas', '0 of 1 replicas run: last failure: No such image: web:1'],
+    );
+    assert.equal(scene.world.now - Date.parse(Since), 40 * second);
+  });
+
+  for (const [policy, crashes, because] of [
+    [{ MaxAttempts: 1 }, 2, 'its restart policy allows 1 attempt'],
+    [{ Condition: 'none' }, 1, 'its restart condition is none'],
+  ] as const) {
+    it(`says at once that no task will be started because ${because}, and what starts one`, () => {
+      const scene = new Scene(restart(policy));
+      for (let count = 0; count < crashes; count += 1) scene.crash(0);
+      const { Kind, Cause, Remedies } = scene.only();
+      assert.equal(Kind, 'restarts-exhausted');
+      assert.equal(
+        Cause,
+        `0 of 1 replicas run, and no task will be started, because ${because}. Its last task ended: task: non-zero exit (3)`,
+      );
+      assert.equal(Remedies[0], 'to start it again: shoal service update --force web');
+    });
+  }
+
+  it('takes an exit with 0 as planned only after a short run', () => {
+    const plannedAfter = (runMs: number) => {
+      const scene = new Scene(restart({ Condition: 'on-failure' }));
+      scene.end(scene.world.run().pass(runMs).running('web')[0]!, 'complete');
+      return scene.only().IsPlanned;
+    };
+    assert.deepEqual([plannedAfter(minute), plannedAfter(60 * minute)], [true, undefined]);
+  });
+
+  it('takes a slow start in an update as planned, for five minutes', () => {
+    const scene = new Scene({ UpdateConfig: { Parallelism: 1, Order: 'stop-first' } });
+    const { world } = scene;
+    world.run().updateService('web', withImage('web:2')).settle().schedule();
+    const [old, next] = world.tasks('web');
+    world.report(next!.ID, 'ready').settle().report(old!.ID, 'shutdown').settle();
+    world.report(next!.ID, 'starting').pass(2 * minute);
+    assert.equal(scene.only().IsPlanned, true);
+    world.pass(4 * minute);
+    assert.equal(scene.only().IsPlanned, undefined);
+  });
+
+  it('has an update whose new task finds no node while the old one runs', () => {
+    const scene = new Scene({ UpdateConfig: { Parallelism: 1, Order: 'start-first' } });
+    scene.world
+      .run()
+      .updateService('web', withImage('web:2', nowhere))
+      .runFor(20 * second);
+    const { Kind, Cause, Remedies } = scene.only();
+    assert.deepEqual([Kind, Cause], ['update-stuck', 'its update can’t continue: no suitable node']);
+    assert.match(Remedies[1]!, /shoal service rollback web$/);
+  });
+
+  it('has a global service whose task has ended for good, but not one whose node is drained', () => {
+    const scene = new Scene(restart({ Condition: 'none' }), { Global: {} });
+    scene.world
+      .run()
+      .setNode('n3', { Spec: { Availability: 'drain' } })
+      .runFor(minute);
+    assert.deepEqual(scene.problems(), []);
+    scene.crash(0);
+    assert.match(scene.only().Cause, /^1 of 2 replicas runs, and no task will be started/);
+  });
+
+  it('has a replica that stays on a node that is down, though no task has changed', () => {
+    const scene = new Scene(restart({ Condition: 'none' }));
+    const [task] = scene.world.run().running('web');
+    assert.deepEqual(scene.problems(), []);
+    scene.world.setNode(task!.NodeID!, { Status: { State: 'down' } });
+    scene.world.now += 20 * second;
+    assert.match(scene.only().Cause, /^0 of 1 replicas run: waiting for node n1 to answer: it is down/);
+  });
+
+  it('has a scheduled job from its failed run until one completes', () => {
+    const spec = { Labels: { 'shoal.cron': '*/10 * * * *' }, ...restart({ Condition: 'none' }) };
+    const scene = new Scene(spec, { ReplicatedJob: {} });
+    const { world } = scene;
+    for (let run = 0; run < 2; run += 1) {
+      world.pass(10 * minute).schedule();
+      assert.equal(scene.problems().length, run);
+      scene.end(world.active('web').at(-1)!, 'failed', 'task: non-zero exit (2)');
+    }
+    const { Kind, Cause, Since } = scene.only();
+    assert.deepEqual(
+      [Kind, Cause],
+      ['job-failed', 'its last 2 scheduled runs failed: task: non-zero exit (2)'],
+    );
+    assert.equal(world.now - Date.parse(Since), 10 * minute);
+    world.pass(10 * minute).run();
+    assert.deepEqual(scene.problems(), []);
+  });
+
+  it('has a job that has failed, and none that has completed', () => {
+    const failed = new Scene(restart({ Condition: 'none' }), { ReplicatedJob: {} });
+    failed.end(failed.world.schedule().active('web')[0]!, 'failed', 'task: non-zero exit (2)');
+    assert.match(failed.only().Cause, /^the job has failed, because its restart condition is none/);
+    const completed = new Scene({}, { ReplicatedJob: { TotalCompletions: 3 } });
+    completed.world.runFor(minute);
+    assert.deepEqual(completed.problems(), []);
+  });
+});
