@@ -11,7 +11,7 @@ import type { ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec } from '../object
 import { isShoalError, messageOf, ShoalError } from '../runtime/errors.ts';
 import { readEnvFile, type VariableSources, withEnvironmentOfFiles } from './env-files.ts';
 import { canonicalTree, mergeTrees } from './merge.ts';
-import { dataSpecsOf, networkSpecsOf } from './objects.ts';
+import { dataSpecsOf, type KeepsData, networkSpecsOf } from './objects.ts';
 import type { ComposeFile } from './schema.ts';
 import { checkSchema } from './schema-check.ts';
 import { ProblemList, type ReadFile, Scope } from './scope.ts';
@@ -28,6 +28,8 @@ export interface ComposeInput {
   readonly readFile: ReadFile;
   /** The rules for paths; by default those of this machine. */
   readonly paths?: PlatformPath;
+  /** Whether a secret or config stays as the cluster has it. Like an external one, it is not read and gets no spec. */
+  readonly keeps?: KeepsData;
 }
 
 /** A compose file that matches the schema. */
@@ -132,8 +134,8 @@ function compileParsed(parsed: ParsedCompose, input: ComposeInput, stackName: st
   }
   const services = entries.map(([key, service]) => serviceSpecOf(scope, key, service));
   const networks = networkSpecsOf(scope);
-  const secrets = dataSpecsOf(scope, 'secrets').map(withoutEmptyData);
-  const configs = dataSpecsOf(scope, 'configs');
+  const secrets = dataSpecsOf(scope, 'secrets', input.keeps).map(withoutEmptyData);
+  const configs = dataSpecsOf(scope, 'configs', input.keeps);
   throwErrors(scope.problems);
   return {
     services,

@@ -59,13 +59,21 @@ function networkSpecOf(scope: Scope, path: Path, key: string, network: ComposeNe
 
 type DataSpec = SecretSpec & ConfigSpec;
 
+/** `key` is the object's key in the file, and `name` its name in the cluster. */
+export type KeepsData = (
+  kind: 'secrets' | 'configs',
+  key: string,
+  name: string,
+  object: ComposeSecret,
+) => boolean;
+
 /** The stack's own secrets or configs, with their data. */
-export function dataSpecsOf(scope: Scope, kind: 'secrets' | 'configs'): DataSpec[] {
+export function dataSpecsOf(scope: Scope, kind: 'secrets' | 'configs', keeps?: KeepsData): DataSpec[] {
   return Object.entries(scope.file[kind] ?? {}).flatMap(([key, object]) => {
     const path = [kind, key];
     const name = scope.nameOf(key, object);
     scope.remember(kind.slice(0, -1), name, path);
-    if (object.external?.is) return [];
+    if (object.external?.is || keeps?.(kind, key, name, object)) return [];
     scope.checkName(kind === 'secrets' ? 'secret' : 'config', path, name);
     const data = contentOf(scope, path, object);
     const driver = (object as ComposeSecret).driver;

@@ -2,7 +2,7 @@
 
 import { createHash } from 'node:crypto';
 import type { Plan, RemovalPlan, ServicePreview } from '../../../proto/api/services.ts';
-import type { SecretId } from '../../../proto/objects/ids.ts';
+import type { NetworkId, SecretId } from '../../../proto/objects/ids.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
@@ -104,9 +104,21 @@ function differences(view: View, preview: ServicePreview, changes: readonly Chan
       ? [[change.object.ID as string, 'a new version' as SecretId] as const]
       : [],
   );
-  return next && before
-    ? differencesOf(before.Spec, withVersions(next.object.Spec, new Map(createdIds)))
-    : [];
+  if (!next || !before) return [];
+  const after = withVersions(next.object.Spec, new Map(createdIds));
+  return differencesOf(withNetworkNames(view, changes, before.Spec), withNetworkNames(view, changes, after));
+}
+
+function withNetworkNames(view: View, changes: readonly Change[], spec: ServiceSpec): ServiceSpec {
+  const created = changes.flatMap((one) =>
+    one.kind === 'network' && one.op === 'create' ? [one.object] : [],
+  );
+  const Networks = (spec.TaskTemplate.Networks ?? []).map((one) => {
+    const network =
+      created.find(({ ID }) => ID === one.Target) ?? view.get('network', one.Target as NetworkId);
+    return { ...one, Target: network?.Spec.Name ?? one.Target };
+  });
+  return { ...spec, TaskTemplate: { ...spec.TaskTemplate, Networks } };
 }
 
 /** Keeps the order of the stored fields, which is the client's: equal files give equal text. */

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { environmentEdit } from '../../../cli/dashboard/page/actions/environment-edit.ts';
+import { changeLines } from '../../../cli/dashboard/page/data/change-text.ts';
 import { logParser } from '../../../cli/dashboard/page/data/log-lines.ts';
-import { shellLine } from '../../../cli/dashboard/page/data/text.ts';
+import { cutOff, shellLine, splitRemedy, withLocalTimes } from '../../../cli/dashboard/page/data/text.ts';
 import { splitWords } from '../../../proto/syntax/command-line.ts';
 
 describe('dashboard: texts of the page', () => {
@@ -15,9 +16,73 @@ describe('dashboard: texts of the page', () => {
 
   it('changes only the variables that were edited', () => {
     const before = ['A=1', 'B=2', 'C=3', 'KEY=two\nlines'];
-    const { flags, apply } = environmentEdit(before, 'A=1\n\nB=x=y');
+    const { flags, apply } = environmentEdit(before, 'A=1\n\n # a comment\nB=x=y');
     assert.deepEqual(flags, ['--env-rm', 'C', '--env-add', 'B=x=y']);
     assert.deepEqual(apply([...before, 'NEW=4']), ['A=1', 'KEY=two\nlines', 'NEW=4', 'B=x=y']);
+  });
+
+  it('writes a change with units and without JSON, and hides values until they are asked for', () => {
+    const cases: [stored: string, hidden: string, shown?: string][] = [
+      ['created', 'created'],
+      ['ContainerSpec.Secrets key.SecretID: a1 → b2', 'ContainerSpec.Secrets key: another version'],
+      ['UpdateConfig.Delay: 500000000 → 90000000000', 'UpdateConfig.Delay: 500ms → 1m30s'],
+      [
+        'rollback to 2: Resources: (not set) → {"Limits":{"NanoCPUs":500000000,"MemoryBytes":1048576}}',
+        'rollback to 2: Resources: (not set) → Limits (NanoCPUs 0.5 CPUs, MemoryBytes 1 MiB)',
+      ],
+      [
+        'ContainerSpec.Env: -KEY=a; b +KEY=c +B=1; Mode.Replicas: 1 → 2',
+        'ContainerSpec.Env: KEY B (hidden)\nMode.Replicas: 1 → 2',
+        'ContainerSpec.Env: -KEY=a; b +KEY=c +B=1\nMode.Replicas: 1 → 2',
+      ],
+      [
+        'db: created; web: ContainerSpec.Env: (not set) → ["KEY=a","B=1"]',
+        'db: created\nweb: ContainerSpec.Env: KEY B (hidden)',
+        'db: created\nweb: ContainerSpec.Env: (not set) → KEY=a, B=1',
+      ],
+      [
+        'ContainerSpec.Args: ["-p","a"] → (not set)',
+        'ContainerSpec.Args: (hidden)',
+        'ContainerSpec.Args: -p, a → (not set)',
+      ],
+      [
+        'LogDriver.Options.token: a → b',
+        'LogDriver.Options.token: (hidden)',
+        'LogDriver.Options.token: a → b',
+      ],
+      ['Labels.auth: 1 → 2', 'Labels.auth: (hidden)', 'Labels.auth: 1 → 2'],
+      ['Labels.shoal.cron: @daily → @hourly', 'Labels.shoal.cron: @daily → @hourly'],
+    ];
+    for (const [stored, hidden, shown = hidden] of cases)
+      assert.deepEqual(
+        [false, true].map((shows) => changeLines(stored, shows).join('\n')),
+        [hidden, shown],
+      );
+  });
+
+  it('writes the times in a reason in local time, with the date unless it is today', () => {
+    const at = (day: number) => new Date(2026, 11, day, 14, 3, 5);
+    const text = `since ${at(24).toISOString()}, until ${at(26).toISOString()}`;
+    assert.equal(withLocalTimes(text, at(26).getTime()), 'since Dec 24 2026 14:03:05, until 14:03:05');
+  });
+
+  it('never leaves out just one item', () => {
+    assert.deepEqual(cutOff([1, 2, 3], 2), [[1, 2, 3], 0]);
+    assert.deepEqual(cutOff([1, 2, 3, 4], 2), [[1, 2], 2]);
+  });
+
+  it('finds the command in a remedy', () => {
+    for (const [remedy, words, command] of [
+      ['shoal service why web', '', 'shoal service why web'],
+      ['on h1: systemctl start shoald', 'on h1:', 'systemctl start shoald'],
+      [
+        'on h1: apt-get install docker-ce (or docker.io)',
+        'on h1: (or docker.io)',
+        'apt-get install docker-ce',
+      ],
+      ['if it is running: check its clock', 'if it is running: check its clock', ''],
+    ])
+      assert.deepEqual(splitRemedy(remedy!), { words, command });
   });
 
   it('reads logs with and without frames, wherever the chunks end', () => {

@@ -2,8 +2,9 @@
 
 import assert from 'node:assert/strict';
 import type { Browser, Page } from 'playwright-core';
+import { stackLabel } from '../../../proto/objects/objects.ts';
 import { TestVolumes } from '../../manager/api/extensions/volumes/test-volumes.ts';
-import type { TestApi } from '../../manager/api/host.ts';
+import { type TestApi, testTask } from '../../manager/api/host.ts';
 import {
   browserMissing,
   checkView,
@@ -28,7 +29,7 @@ describe('dashboard: the page', function () {
     api = await largeCluster(200);
     dashboard = await startDashboard(`unix://${api.socketPath}`);
     browser = await launchBrowser();
-    page = await newPage(browser, { colorScheme: 'dark' });
+    page = await newPage(browser, { colorScheme: 'dark', viewport: { width: 1366, height: 800 } });
     await page.goto(dashboard.link);
   });
   after(async () => {
@@ -39,6 +40,32 @@ describe('dashboard: the page', function () {
 
   const press = (name: string) => page.getByRole('button', { name, exact: true }).click();
   const alert = (text: string) => page.getByRole('alert').getByText(text).waitFor();
+
+  const plan = () => page.getByRole('list', { name: 'Plan' });
+  const serviceNamed = (name: string) => api.host.store.find('service', 'name', name)[0]!;
+  const imageOf = (name: string) => serviceNamed(name)?.Spec.TaskTemplate.ContainerSpec.Image;
+  const submit = () =>
+    page.locator('dialog [type=submit]', { hasText: /Deploy|Roll back|Remove|Rotate/ }).click();
+  const confirm = async () => {
+    await submit();
+    await page.getByRole('dialog').waitFor({ state: 'detached' });
+  };
+  /** As another client does. */
+  const update = async (name: string, container: object, more: object = {}) => {
+    const { Spec, Version } = serviceNamed(name);
+    const ContainerSpec = { ...Spec.TaskTemplate.ContainerSpec, ...container };
+    const body = { ...Spec, TaskTemplate: { ...Spec.TaskTemplate, ContainerSpec }, ...more };
+    const answer = await api.post(`/services/${name}/update?version=${Version.Index}`, body);
+    assert.equal(answer.status, 200, answer.text);
+  };
+  /** Resolves with the kind of the browser's question that `action` causes. */
+  const asked = async (action: () => Promise<unknown>, answer: 'accept' | 'dismiss') => {
+    const question = page.waitForEvent('dialog').then(async (one) => {
+      await one[answer]();
+      return one.type();
+    });
+    return (await Promise.all([question, action()]))[0];
+  };
 
   it('shows many nodes as squares that follow the cluster, and few as cards', async () => {
     await page.getByLabel('worker-57: ready, 10 tasks').waitFor();
@@ -73,38 +100,223 @@ describe('dashboard: the page', function () {
     await page.getByRole('alert').waitFor({ state: 'detached' });
   });
 
-  it('edits a stack without overwriting a secret or a newer change, and rolls it back', async () => {
-    const file = (tag: number) => `services: {web: {image: "web:${tag}"}}\nsecrets: {key: {content: hidden}}`;
-    const service = () => api.host.store.find('service', 'name', 'app_web')[0]!;
-    const submit = async () => {
-      await page.locator('dialog [type=submit]', { hasText: /Deploy|Roll back/ }).click();
-      await page.getByRole('dialog').waitFor({ state: 'detached' });
-      return service().Spec.TaskTemplate.ContainerSpec.Image;
-    };
+  it('edits a stack without its files, and overwrites neither a rotated secret or config nor a newer change', async () => {
+    const file = `services: {web: {image: "web:1", secrets: [key, token], configs: [site]}}
+secrets: {key: {content: hidden}, token: {file: ./token.txt}}
+configs: {site: {content: old}}`;
+    const data = (kind: 'secret' | 'config', name: string) =>
+      atob(api.host.store.find(kind, 'name', name)[0]!.Spec.Data!);
+    const values = () => [data('secret', 'app_key'), data('secret', 'app_token'), data('config', 'app_site')];
+    const chooseToken = (text: string) =>
+      page
+        .getByLabel('Referenced files')
+        .setInputFiles({ name: 'token.txt', mimeType: 'text/plain', buffer: Buffer.from(text) });
+    const text = page.getByLabel('Compose file');
     await show(page, 'stacks');
     await press('Deploy a stack');
     await page.getByLabel('Stack name').fill('app');
-    await page.getByLabel('Compose file').fill(file(1));
+    await text.fill(file);
+    await chooseToken('first');
     await press('Show plan');
-    assert.equal(await submit(), 'web:1');
+    await confirm();
+    await api.post('/secrets/app_token/versions', { Data: btoa('rotated') });
+    await api.post('/configs/app_site/versions', { Data: btoa('new') });
+
     await press('Edit and deploy');
+    await page.getByText('comments are not stored').waitFor();
+    const stored = await text.inputValue();
+    await text.fill(stored.replace('token.txt', 'other.txt'));
     await press('Show plan');
-    await alert('does not have the content of secret app_key');
-    await page.getByLabel('Compose file').fill(file(2));
+    await alert("other.txt can't be read");
+    const { y, height } = (await page.getByRole('button', { name: 'Show plan' }).boundingBox())!;
+    assert.ok(y + height < 780, 'the buttons are cut off');
+    await checkView(page, 'edit');
+    await text.fill(
+      stored
+        .replace('web:1', 'web:2')
+        .replace('services:', 'services:\n  db: {image: db, volumes: ["data:/data"]}')
+        .concat('volumes: {data: {}}'),
+    );
+    await page.getByLabel('Variables').fill('# a comment\nTAG=2');
     await press('Show plan');
-    await page.getByRole('list', { name: 'Plan' }).waitFor();
-    await api.post(`/services/app_web/update?version=${service().Version.Index}`, {
-      ...service().Spec,
-      Mode: { Replicated: { Replicas: 3 } },
-    });
+    await plan().getByText('The variable TAG has no effect').waitFor();
+    await plan().getByText('keep secret app_token').waitFor();
+    await update('app_web', {}, { Mode: { Replicated: { Replicas: 3 } } });
     await press('Deploy');
     await alert('is out of date');
     await press('Back');
     await press('Show plan');
-    assert.equal(await submit(), 'web:2');
+    await confirm();
+    assert.deepEqual([imageOf('app_web'), ...values()], ['web:2', 'hidden', 'rotated', 'new']);
+
+    await press('Edit and deploy');
+    await chooseToken('third');
+    await text.fill((await text.inputValue()).replace('content: old', 'content: edited'));
+    await press('Show plan');
+    await confirm();
+    assert.deepEqual(values(), ['hidden', 'third', 'edited']);
+  });
+
+  it('asks before it discards typed text', async () => {
+    const text = page.getByLabel('Compose file');
+    await press('Edit and deploy');
+    await text.waitFor();
+    await page.keyboard.press('Escape');
+    await text.waitFor({ state: 'detached' });
+    await press('Edit and deploy');
+    await text.fill('typed');
+    for (let count = 0; count < 3; count++)
+      assert.equal(await asked(() => page.keyboard.press('Escape'), 'dismiss'), 'confirm');
+    assert.equal(await asked(() => page.evaluate('location.reload()'), 'dismiss'), 'beforeunload');
+    await page.mouse.click(5, 5);
     await show(page, 'stacks/app/history');
+    assert.equal(await text.inputValue(), 'typed');
+    await asked(() => press('Cancel'), 'accept');
+    await text.waitFor({ state: 'detached' });
+  });
+
+  it('rolls a stack back as its plan shows, and shows a new plan after a change', async () => {
     await press('Roll back to 1');
-    assert.equal(await submit(), 'web:1');
+    await plan().getByText('remove service app_db').waitFor();
+    await plan().getByText('keep volume app_data').waitFor();
+    await update('app_web', { Image: 'web:3' });
+    await submit();
+    await alert('Nothing was done');
+    await plan().getByText('web:3 → web:1').waitFor();
+    assert.equal(imageOf('app_db'), 'db');
+    await checkView(page, 'rollback');
+    await confirm();
+    assert.deepEqual(['app_web', 'app_db'].map(imageOf), ['web:1', undefined]);
+  });
+
+  it('rolls a service back as its plan shows, and has a readable history', async () => {
+    await update(
+      'app_web',
+      { Image: 'web:4', Env: ['PASSWORD=swordfish'] },
+      { UpdateConfig: { Parallelism: 2, Delay: 90e9 } },
+    );
+    await show(page, 'services/app_web/history');
+    for (const [button, image] of [
+      ['Roll back', 'web:4'],
+      ['Roll back to 1', 'web:1'],
+    ] as const) {
+      await press(button);
+      await plan().getByText('→ web:1').waitFor();
+      await update('app_web', { Image: 'web:5' });
+      await submit();
+      await alert('Nothing was done');
+      await plan().getByText(`web:5 → ${image}`).waitFor();
+      await confirm();
+      assert.equal(imageOf('app_web'), image);
+    }
+    await rowWith(page, 'back to 1', 'current');
+    await rowWith(page, 'PASSWORD (hidden)', /Delay.*1m30s/);
+    assert.doesNotMatch((await page.locator('table').textContent())!, /swordfish|000000|\{"/);
+    await checkView(page, 'history');
+    await page.getByLabel('Show values').check();
+    await rowWith(page, 'PASSWORD=swordfish');
+  });
+
+  it('removes a service and a stack as their plans show', async () => {
+    await press('Remove');
+    await plan().getByText('remove service app_web').waitFor();
+    await update('app_web', { Image: 'web:6' });
+    await submit();
+    await alert('Nothing was done');
+    await confirm();
+    assert.equal(serviceNamed('app_web'), undefined);
+    const create = (Name: string) =>
+      api.post('/services/create', {
+        Name,
+        Labels: { [stackLabel]: 'app' },
+        TaskTemplate: { ContainerSpec: { Image: 'web' } },
+      });
+    await create('app_one');
+    await show(page, 'stacks/app');
+    await press('Remove');
+    await plan().getByText('remove secret app_key').waitFor();
+    await create('app_two');
+    await submit();
+    await plan().getByText('remove service app_two').waitFor();
+    await checkView(page, 'remove');
+    await confirm();
+    assert.equal((await api.get('/stacks/app')).status, 404);
+    await page.getByRole('heading', { name: 'Stacks' }).waitFor();
+  });
+
+  it('explains a stack of the docker CLI, and warns before its secret is rotated', async () => {
+    const Labels = { [stackLabel]: 'wiki' };
+    await api.post('/secrets/create', { Name: 'wiki_key', Labels, Data: btoa('one') });
+    await api.post('/services/create', {
+      Name: 'wiki_web',
+      Labels,
+      TaskTemplate: { ContainerSpec: { Image: 'wiki:1' } },
+    });
+    await show(page, 'secrets');
+    await press('Rotate');
+    await page.getByText('Stack wiki was deployed with docker stack deploy').waitFor();
+    await press('Cancel');
+    await show(page, 'stacks/wiki');
+    await press('Edit and deploy');
+    await page.getByText('The cluster has no compose file').waitFor();
+    await page
+      .getByLabel('Compose file')
+      .fill('services: {web: {image: "wiki:2", secrets: [key]}}\nsecrets: {key: {file: key.txt}}');
+    await press('Show plan');
+    await confirm();
+    assert.equal(imageOf('wiki_web'), 'wiki:2');
+  });
+
+  it('links a failed run to the logs of its task, and shows a reason beside a long image name', async () => {
+    const { host } = api;
+    const Image = `registry.example.com/${'x'.repeat(150)}:1`;
+    await update('service-0', { Image });
+    const job = { Labels: { 'shoal.cron': '@daily' }, Mode: { ReplicatedJob: {} } };
+    await api.post('/services/create', {
+      Name: 'report',
+      ...job,
+      TaskTemplate: { ContainerSpec: { Image: 'report:1' } },
+    });
+    const { ID, Private } = serviceNamed('report');
+    const task = testTask(host, ID, {
+      Slot: 1,
+      JobIteration: { Index: 1 },
+      NetworksAttachments: [
+        { NetworkID: host.store.find('network', 'name', 'wiki_default')[0]!.ID, Addresses: ['10.57.0.9/24'] },
+      ],
+    });
+    const at = host.clock.now();
+    const run = {
+      ScheduledAt: at,
+      StartedAt: at,
+      EndedAt: at + 3_700_000,
+      Iteration: 1,
+      Outcome: 'failed',
+    } as const;
+    host.apply([
+      { op: 'create', kind: 'task', object: task },
+      {
+        op: 'merge',
+        kind: 'service',
+        id: ID,
+        fields: { Private: { ...Private, Cron: { Schedule: '@daily', Runs: [run] } } },
+      },
+    ]);
+    setTaskStatus(host, task, { State: 'failed', Err: 'exit 1' });
+    await show(page, 'services/report');
+    await rowWith(page, 'failed', '1h1m40s');
+    await page.getByRole('table', { name: 'runs' }).getByRole('link', { name: 'Logs' }).click();
+    await page.getByText(`shoal service logs --follow --tail 1000 ${task.ID}`).waitFor();
+    for (const fact of ['report:1', '10.57.0.9 (wiki_default)']) await page.getByText(fact).waitFor();
+    await show(page, 'services');
+    await rowWith(page, Image);
+    assert.equal(
+      await page.evaluate(
+        '(({ scrollWidth, clientWidth }) => scrollWidth - clientWidth)(document.querySelector(".table"))',
+      ),
+      0,
+    );
+    await checkView(page, 'services');
   });
 
   it('lists volumes, also on the pages of their services and nodes, and warns before a drain', async () => {

@@ -1,23 +1,37 @@
 /** Compiles a compose file in the browser, with the code of the command line client. Managers only get specs. */
 import { Buffer } from 'buffer/index.js';
-import { compileCompose, omittedSecret } from '../../../../proto/compose/compose.ts';
+import type { ObjectName } from '../../../../proto/api/stacks.ts';
+import { compileCompose, omittedSecret, parseCompose } from '../../../../proto/compose/compose.ts';
+import type { KeepsData } from '../../../../proto/compose/objects.ts';
+import { sameValue } from '../../../../proto/objects/spec-normalization.ts';
 import { variableName } from './environment-edit.ts';
 
 // The compiler uses Node's Buffer.
 Object.assign(globalThis, { Buffer });
 
+/** Of the response of GET /stacks/NAME. A stack that the docker CLI deployed has no source. */
+export interface DeployedStack {
+  readonly Source?: string;
+  readonly Secrets: readonly { readonly Name: string }[];
+  readonly Configs: readonly { readonly Name: string }[];
+}
+
+const baseName = (path: string) => path.split('/').at(-1)!;
+
+/** `kept` are the secrets and configs of `deployed` for which the user has given nothing new. */
 export async function compile(
   name: string,
   content: string,
   variables: readonly string[],
   files: readonly File[],
+  deployed: DeployedStack | undefined,
 ) {
   const contents = new Map<string, Uint8Array>();
   for (const file of files) contents.set(file.name, new Uint8Array(await file.arrayBuffer()));
   // Browsers don't tell the directory of a file.
   const paths = new Map<string, string>();
   const readFile = (path: string) => {
-    const base = path.split('/').at(-1)!;
+    const base = baseName(path);
     if ((paths.get(base) ?? path) !== path)
       throw new Error(`${paths.get(base)} has the same name; rename one of them`);
     paths.set(base, path);
@@ -30,12 +44,43 @@ export async function compile(
       return [variableName(line), line.slice(line.indexOf('=') + 1)];
     }),
   );
-  const compiled = compileCompose({ files: [{ path: 'compose.yml', content }], environment, readFile }, name);
+  const stored = definitionsIn(deployed?.Source);
+  const kept: ObjectName[] = [];
+  const keeps: KeepsData = (kind, key, Name, object) => {
+    const exists = deployed?.[kind === 'secrets' ? 'Secrets' : 'Configs'].some((one) => one.Name === Name);
+    const before = stored?.[kind]?.[key];
+    const isSame = before
+      ? sameValue(before, object)
+      : object.file !== undefined || object.environment !== undefined;
+    const isGiven =
+      contents.has(baseName(object.file ?? '')) || Object.hasOwn(environment, object.environment ?? '');
+    if (!exists || !isSame || isGiven) return false;
+    kept.push({ Kind: kind.slice(0, -1), Name });
+    return true;
+  };
+  const compiled = compileCompose(
+    { files: [{ path: 'compose.yml', content }], environment, readFile, keeps },
+    name,
+  );
   if (compiled.refusals.length > 0) throw new Error(compiled.refusals.join('\n'));
   const omitted = compiled.secrets.find(({ Data }) => Data === btoa(omittedSecret));
   if (omitted)
     throw new Error(
       `The stored file does not have the content of secret ${omitted.Name}: write it in place of "${omittedSecret}".`,
     );
-  return compiled;
+  const unused = Object.keys(environment)
+    .filter((variable) => !content.includes(variable))
+    .map((variable) => `The variable ${variable} has no effect, because the compose file does not use it.`);
+  return { ...compiled, warnings: [...unused, ...compiled.warnings], kept };
+}
+
+function definitionsIn(content: string | undefined) {
+  try {
+    return content
+      ? parseCompose({ files: [{ path: 'compose.yml', content }], environment: {} }).file
+      : undefined;
+  } catch {
+    // Clients of the API can store any text as the source.
+    return undefined;
+  }
 }

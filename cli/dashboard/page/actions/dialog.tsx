@@ -62,7 +62,7 @@ interface Props extends Parent {
  * Asks before the dialog or the page is closed with typed text in it. Going to another view leaves the dialog open.
  * Returns the dialog's handlers, and `close`, which does not ask.
  */
-function useClosing(dialog: RefObject<HTMLDialogElement>) {
+function useClosing(dialog: RefObject<HTMLDialogElement | null>) {
   const atFirst = useRef<string[]>([]);
   const isDecided = useRef(false);
   const texts = () =>

@@ -4,8 +4,9 @@ export function variableName(variable: string): string {
   return variable.split('=', 1)[0]!;
 }
 
+/** Without empty lines and comments, as in an env file. */
 export function linesOf(text: string): string[] {
-  return text.split('\n').filter((line) => line.trim() !== '');
+  return text.split('\n').filter((line) => !/^\s*(#|$)/.test(line));
 }
 
 /** Values of several lines don't fit into the form, and stay as they are. */

@@ -1,16 +1,17 @@
 /** What a change would do. */
 
 import { useEffect, useRef } from 'preact/hooks';
-import type { Plan, PlannedService } from '../../../../proto/api/services.ts';
+import type { Plan, PlannedService, RemovalPlan } from '../../../../proto/api/services.ts';
 import type { DeployAnswer } from '../../../../proto/api/stacks.ts';
 import { boundText } from '../../../../proto/api/volumes.ts';
-import { counted } from '../data/text.ts';
+import { readableDifference } from '../data/change-text.ts';
+import { counted, cutOff } from '../data/text.ts';
 import { Badge } from '../parts/elements.tsx';
 
 const tones = { create: 'good', update: 'busy', remove: 'bad', keep: 'idle' } as const;
 const mostBound = 10;
 
-export function PlanView({ plan }: { plan: Plan & Partial<DeployAnswer> }) {
+export function PlanView({ plan }: { plan: Plan & Partial<DeployAnswer & RemovalPlan> }) {
   const list = useRef<HTMLUListElement>(null);
   useEffect(() => list.current?.focus(), []);
   const objects = (action: keyof typeof tones, names: DeployAnswer['Created'] = []) =>
@@ -35,6 +36,12 @@ export function PlanView({ plan }: { plan: Plan & Partial<DeployAnswer> }) {
       {objects('update', plan.Updated)}
       {objects('remove', plan.Removed)}
       {objects('keep', plan.Unchanged)}
+      {plan.KeptVolumes?.map(({ Name, Node }) => (
+        <li key={`volume ${Name}`}>
+          <Badge tone="idle" word="keep" /> volume <b>{Name}</b>{' '}
+          <small>its data stays{Node && ` on ${Node}`}</small>
+        </li>
+      ))}
     </ul>
   );
 }
@@ -46,7 +53,10 @@ function ServicePlan({ Action, Name, Differences, Started, Replaced, Stopped, Un
   );
   const placed = [...Started, ...Replaced];
   const nodes = [...new Set(placed.flatMap(({ Node }) => Node || []))];
-  const bound = placed.filter(({ Volumes }) => Volumes);
+  const [bound, moreBound] = cutOff(
+    placed.filter(({ Volumes }) => Volumes),
+    mostBound,
+  );
   const waiting = Map.groupBy(
     placed.filter(({ Reason }) => Reason),
     ({ Reason }) => Reason,
@@ -58,14 +68,14 @@ function ServicePlan({ Action, Name, Differences, Started, Replaced, Stopped, Un
         {effects.join(', ')}
         {nodes.length > 0 && ` · on ${nodes.length > 5 ? counted(nodes.length, 'node') : nodes.join(', ')}`}
       </small>
-      {Differences.length > 0 && <pre>{Differences.join('\n')}</pre>}
-      {bound.slice(0, mostBound).map(({ Task, Node, Volumes = [] }) => (
+      {Differences.length > 0 && <pre>{Differences.map(readableDifference).join('\n')}</pre>}
+      {bound.map(({ Task, Node, Volumes = [] }) => (
         <p key={Task}>
           {Task}
           {Node && ` on ${Node}`}: {boundText(Volumes)}
         </p>
       ))}
-      {bound.length > mostBound && <p>and {counted(bound.length - mostBound, 'more task')} with volumes</p>}
+      {moreBound > 0 && <p>and {counted(moreBound, 'more task')} with volumes</p>}
       {[...waiting].map(([reason, { length }]) => (
         <p key={reason} class="note busy">
           {counted(length, 'task')} would wait: {reason}

@@ -1,10 +1,19 @@
 /** Gives a secret a new value. */
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import type { ServiceRow } from '../../../../proto/api/overview.ts';
+import { type Secret, stackLabel } from '../../../../proto/objects/objects.ts';
 import { call } from '../data/api.ts';
 import type { SecretRow } from '../data/cluster.ts';
 import { TextArea } from '../parts/elements.tsx';
 import { Dialog } from './dialog.tsx';
+
+/** The secret's stack, if the docker CLI has deployed it. */
+async function dockerStackOf(id: string): Promise<string | undefined> {
+  const name = (await call<Secret>('GET', `/secrets/${id}`)).Spec.Labels[stackLabel];
+  if (!name) return undefined;
+  const { Source } = await call<{ Source?: string }>('GET', `/stacks/${encodeURIComponent(name)}`);
+  return Source === undefined ? name : undefined;
+}
 
 export function RotateSecret({
   secret: { ID, Name },
@@ -15,6 +24,9 @@ export function RotateSecret({
 }) {
   const [text, setText] = useState('');
   const [file, setFile] = useState<File>();
+  const [dockerStack, setDockerStack] = useState<string>();
+  // Rotate reports the error if the secret can't be read.
+  useEffect(() => void dockerStackOf(ID).then(setDockerStack, () => {}), [ID]);
   const run = async () => {
     if (!file === !text) throw new Error('Either enter a value or choose a file.');
     const bytes = new Uint8Array(await (file ?? new Blob([text])).arrayBuffer());
@@ -34,6 +46,12 @@ export function RotateSecret({
         Or a file
         <input type="file" onChange={(event) => setFile(event.currentTarget.files?.[0])} />
       </label>
+      {dockerStack && (
+        <p class="note busy">
+          Stack {dockerStack} was deployed with docker stack deploy. Put the new value into the secret’s file
+          too. Otherwise that command fails next time with “only updates to Labels are allowed”.
+        </p>
+      )}
       {users.length > 0 && (
         <p>
           These services get the new value, by default through a rolling restart:{' '}

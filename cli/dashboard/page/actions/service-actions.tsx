@@ -1,8 +1,7 @@
-/** Scale, update, restart and roll back. */
+/** The actions of a service. */
 
 import { useState } from 'preact/hooks';
 import type { ServiceRow } from '../../../../proto/api/overview.ts';
-import type { HistoryEntry, Plan } from '../../../../proto/api/services.ts';
 import { resolveImage, withoutDigest } from '../../../../proto/images/resolution.ts';
 import type { Service } from '../../../../proto/objects/objects.ts';
 import { call, imageSources } from '../data/api.ts';
@@ -10,21 +9,17 @@ import { isJob } from '../data/health.ts';
 import { Checkbox, Field, TextArea } from '../parts/elements.tsx';
 import { Action, Dialog } from './dialog.tsx';
 import { environmentEdit, environmentText } from './environment-edit.ts';
-import { PlanView } from './plan-view.tsx';
+import { RemoveAction, RollBackAction } from './planned-change.tsx';
 import { changeSpec } from './spec-change.ts';
 
 export function ServiceActions({ service }: { service: ServiceRow }) {
   const path = `/services/${service.ID}`;
-  const rollBack = async () => {
-    const { Spec, Version } = await call<Service>('GET', path);
-    const query = `version=${Version.Index}&rollback=previous`;
-    return <RollBack service={service} plan={await call<Plan>('POST', `${path}/plan?${query}`, Spec)} />;
-  };
   return (
     <>
       {service.Mode.startsWith('Replicated') && <Action label="Scale" opens={() => <Scale {...service} />} />}
       <Action label={isJob(service) ? 'Run now' : 'Restart'} opens={() => <Restart {...service} />} />
-      <Action label="Roll back" opens={rollBack} />
+      <RollBackAction kind="service" name={service.Name} />
+      <RemoveAction kind="service" name={service.Name} />
       <Action
         label="Update"
         isPrimary
@@ -116,48 +111,6 @@ function Update({ ID, Spec: { Name, TaskTemplate } }: Service) {
         value={variables}
         onInput={setVariables}
       />
-    </Dialog>
-  );
-}
-
-function RollBack({ service: { ID, Name }, plan }: { service: ServiceRow; plan: Plan }) {
-  const run = async () => {
-    await changeSpec(`/services/${ID}`, () => {}, 'update', { rollback: 'previous' });
-    return `${Name} is rolling back.`;
-  };
-  return (
-    <Dialog title={`Roll back ${Name}`} verb="Roll back" command={['service', 'rollback', Name]} run={run}>
-      <PlanView plan={plan} />
-    </Dialog>
-  );
-}
-
-export function RollBackTo({
-  kind,
-  name,
-  entry,
-}: {
-  kind: 'service' | 'stack';
-  name: string;
-  entry: HistoryEntry;
-}) {
-  const to = String(entry.Number);
-  const path = `/${kind}s/${encodeURIComponent(name)}`;
-  const run = async () => {
-    if (kind === 'stack') await call('POST', `${path}/rollback?to=${to}`);
-    else await changeSpec(path, () => {}, 'rollback', { to });
-    return `${name} is rolling back.`;
-  };
-  return (
-    <Dialog
-      title={`Roll back ${name}`}
-      verb="Roll back"
-      command={[kind, 'rollback', '--to', to, name]}
-      run={run}
-    >
-      <p>
-        The {kind} returns to its state after change {to}: {entry.What}
-      </p>
     </Dialog>
   );
 }

@@ -7,14 +7,15 @@ import { call } from '../data/api.ts';
 export function changeSpec<T extends Service | ClusterNode>(
   path: string,
   change: (spec: T['Spec']) => void | Promise<void>,
-  verb = 'update',
-  query = {},
 ): Promise<string> {
   return retryOnConflict(async () => {
     const { Spec, Version } = await call<T>('GET', path);
     await change(Spec);
-    const search = new URLSearchParams({ ...query, version: String(Version.Index) });
-    const answer = await call<{ Warnings?: string[] } | undefined>('POST', `${path}/${verb}?${search}`, Spec);
+    const answer = await call<{ Warnings?: string[] } | undefined>(
+      'POST',
+      `${path}/update?version=${Version.Index}`,
+      Spec,
+    );
     return answer?.Warnings?.join('\n') ?? '';
   });
 }

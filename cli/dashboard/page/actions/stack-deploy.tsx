@@ -10,23 +10,28 @@ import { decodeTextFile } from '../../../../proto/syntax/text-file.ts';
 import { call, imageSources } from '../data/api.ts';
 import { href } from '../data/route.ts';
 import { Checkbox, Field, Problem, TextArea } from '../parts/elements.tsx';
+import type { DeployedStack } from './compose-compiler.ts';
 import { Action, Dialog } from './dialog.tsx';
 import { linesOf } from './environment-edit.ts';
 import { PlanView } from './plan-view.tsx';
 
 export function DeployAction({ stack }: { stack?: string }) {
-  const opens = async () => {
-    const stored = stack
-      ? await call<{ Source?: string }>('GET', `/stacks/${encodeURIComponent(stack)}`)
-      : {};
-    return <Deploy stack={stack ?? ''} source={stored.Source ?? ''} />;
-  };
+  const opens = async () => (
+    <Deploy stack={stack ?? ''} source={(stack && (await deployedStack(stack))?.Source) ?? ''} />
+  );
   return <Action label={stack ? 'Edit and deploy' : 'Deploy a stack'} isPrimary opens={opens} />;
+}
+
+async function deployedStack(name: string): Promise<DeployedStack | undefined> {
+  const listed = await call<{ Name: string }[]>('GET', '/stacks');
+  return listed.some(({ Name }) => Name === name)
+    ? call('GET', `/stacks/${encodeURIComponent(name)}`)
+    : undefined;
 }
 
 async function planOf(name: string, text: string, variables: string[], files: File[], prune: boolean) {
   const { compile } = await import('./compose-compiler.ts');
-  const compiled = await compile(name, text, variables, files);
+  const compiled = await compile(name, text, variables, files, await deployedStack(name));
   const query = new URLSearchParams({ filters: servicesFilter(name) });
   const deployed = (await call<Service[]>('GET', `/services?${query}`)).map(({ Spec }) => Spec);
   const { specs, warnings, notes } = await resolveStackImages(
@@ -38,7 +43,18 @@ async function planOf(name: string, text: string, variables: string[], files: Fi
   const body = deployBody({ ...compiled, services: specs }, prune);
   const plan = await call<Plan & DeployAnswer>('POST', `/stacks/${name}/plan`, body);
   const Warnings = [...compiled.warnings, ...notes, ...warnings, ...(plan.Warnings ?? [])];
-  return { body, plan: { ...plan, Warnings } };
+  return { body, plan: { ...plan, Warnings, Unchanged: [...plan.Unchanged, ...compiled.kept] } };
+}
+
+function SourceNote({ isStored }: { isStored: boolean }) {
+  const origin = isStored
+    ? 'This is the file as it was deployed: variables are replaced by their values, and comments are not stored. To use variables again, load your own file.'
+    : 'The cluster has no compose file for this stack, because docker stack deploy does not send it. Paste or load your file.';
+  return (
+    <p class={`note ${isStored ? 'idle' : 'busy'}`}>
+      {origin} Secrets and configs keep their current values unless you give new ones.
+    </p>
+  );
 }
 
 function Deploy({ stack, source }: { stack: string; source: string }) {
@@ -69,7 +85,7 @@ function Deploy({ stack, source }: { stack: string; source: string }) {
   const verb = planned ? ['deploy', '--plan-version', planned.plan.Version] : ['plan'];
   return (
     <Dialog
-      title={planned ? `Plan for ${planned.name}` : 'Deploy a stack'}
+      title={planned ? `Plan for ${planned.name}` : stack ? `Edit ${stack}` : 'Deploy a stack'}
       verb={planned ? 'Deploy' : 'Show plan'}
       command={['stack', ...verb, '-c', 'compose.yml', ...(prune ? ['--prune'] : []), name || 'NAME']}
       variables={linesOf(variables)}
@@ -78,8 +94,12 @@ function Deploy({ stack, source }: { stack: string; source: string }) {
     >
       {planned && <PlanView plan={planned.plan} />}
       <div class="column" hidden={planned !== undefined}>
-        <Field label="Stack name" value={name} onInput={setName} />
-        <TextArea label="Compose file" rows={14} value={text} onInput={setText} />
+        {stack ? (
+          <SourceNote isStored={source !== ''} />
+        ) : (
+          <Field label="Stack name" value={name} onInput={setName} />
+        )}
+        <TextArea label="Compose file" rows={11} value={text} onInput={setText} />
         <Problem text={unreadable} />
         <div class="toolbar">
           <label>

@@ -12,6 +12,7 @@ import type {
 import type { Caller } from '../../../../proto/objects/access.ts';
 import { call, chunksOf, open, repeat } from './api.ts';
 import { now } from './clock.ts';
+import { problems } from './problems.ts';
 import { naturalOrder } from './text.ts';
 
 export type SecretRow = Rows['secret'];
@@ -32,11 +33,20 @@ const failure = signal('');
 let heardAt = now.value;
 
 /** Why what is shown may be out of date; empty while it is not. */
-export const connectionProblem = computed(
-  () =>
-    failure.value ||
-    (now.value - heardAt > silenceMs && !document.hidden ? 'The manager does not answer.' : ''),
-);
+export const connectionProblem = computed(() => {
+  const isSilent = now.value - heardAt > silenceMs && !document.hidden;
+  const cause = failure.value || (isSilent ? 'The manager does not answer.' : '');
+  return cause && `${cause}${otherManagersAdvice()}`;
+});
+
+/** The page has a connection to one manager only, and can't log in to another. */
+function otherManagersAdvice(): string {
+  const managers = nodes.value.filter(({ Role }) => Role !== 'worker');
+  if (managers.length < 2) return '';
+  const listed = managers.map(({ Name, Address }) => `${Name} (${Address})`).join(', ');
+  return `\nIf this manager is down, open the dashboard of another one: shoal -H ssh://USER@HOST dashboard. The managers are ${listed}.`;
+}
+
 export const isAdmin = computed(() => user.value?.Role === 'admin');
 export const mayDeploy = computed(() => isAdmin.value || user.value?.Role === 'deploy');
 
@@ -109,6 +119,8 @@ async function follow(signal: AbortSignal): Promise<void> {
     if (complete.length === 0) continue;
     batch(() => {
       for (const kind of Object.keys(byId)) apply(kind as RowKind, complete, isFirst);
+      const listed = complete.findLast(({ Problems }) => Problems)?.Problems;
+      if (listed || isFirst) problems.value = listed;
       user.value = me;
       failure.value = '';
     });

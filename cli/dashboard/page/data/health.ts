@@ -1,7 +1,9 @@
-/** The state of an object in a word, and how much attention it needs. Pure. */
+/** The state of an object in a word, and how much attention it needs. Where the managers report a problem, it decides. */
 
 import type { Rows } from '../../../../proto/api/overview.ts';
+import type { Problem, ProblemKind } from '../../../../proto/api/problems.ts';
 import { stateText, type VolumeState } from '../../../../proto/api/volumes.ts';
+import { problemsOf } from './problems.ts';
 
 /** The most urgent first. */
 const tones = ['bad', 'busy', 'good', 'idle'] as const;
@@ -16,6 +18,32 @@ export function worst(all: readonly Health[]): Health | undefined {
   return all.find((one) => one.tone === tone);
 }
 
+/** Other kinds are shown as they are, with spaces. */
+const problemWords: Partial<Record<ProblemKind, string>> = {
+  'node-down': 'down',
+  backup: 'backup problem',
+  volume: 'volume problem',
+  image: 'image problem',
+  engine: 'engine problem',
+  network: 'network problem',
+  clock: 'clock problem',
+  certificate: 'certificate problem',
+  configuration: 'configuration problem',
+};
+
+export function problemHealth({ Kind, IsPlanned }: Problem): Health {
+  return { tone: IsPlanned ? 'busy' : 'bad', word: problemWords[Kind] ?? Kind.replaceAll('-', ' ') };
+}
+
+/** The problem that names an object's state. An update that goes as it should is still called an update. */
+export function mainProblem(id: string): Problem | undefined {
+  return problemsOf(id).find(({ IsPlanned }) => !IsPlanned);
+}
+
+export function serviceReason({ ID, Reason }: Rows['service']): string | undefined {
+  return mainProblem(ID)?.Cause ?? Reason;
+}
+
 /** Of a task's state, a run's outcome or a request's result. */
 export function stateHealth(word: string): Health {
   if (['failed', 'rejected', 'orphaned', 'refused'].includes(word)) return { tone: 'bad', word };
@@ -23,12 +51,16 @@ export function stateHealth(word: string): Health {
   return { tone: ['shutdown', 'skipped', 'replaced'].includes(word) ? 'idle' : 'busy', word };
 }
 
-export function taskHealth({ State, DesiredState, Reason }: Rows['task']): Health {
+export function taskHealth({ ServiceID, State, DesiredState, Reason }: Rows['task']): Health {
   if (DesiredState === 'shutdown' || DesiredState === 'remove') return { tone: 'idle', word: 'stopping' };
+  const loop = DesiredState === 'ready' && problemsOf(ServiceID).find(({ Kind }) => Kind === 'crash-loop');
+  if (loop) return problemHealth(loop);
   return { tone: State === 'running' && !Reason ? 'good' : 'busy', word: State };
 }
 
-export function nodeHealth({ State, Availability, Reason }: Rows['node']): Health {
+export function nodeHealth({ ID, State, Availability, Reason }: Rows['node']): Health {
+  const problem = mainProblem(ID);
+  if (problem) return problemHealth(problem);
   if (State !== 'ready') return { tone: State === 'down' ? 'bad' : 'busy', word: State };
   if (Reason) return { tone: 'bad', word: 'problem' };
   return Availability === 'active' ? { tone: 'good', word: State } : { tone: 'idle', word: Availability };
@@ -49,6 +81,8 @@ export function isJob({ Mode }: Rows['service']): boolean {
 
 export function serviceHealth(service: Rows['service']): Health {
   const { Update, Running, Desired } = service;
+  const problem = mainProblem(service.ID);
+  if (problem) return problemHealth(problem);
   if (isJob(service)) return jobHealth(service);
   if (Update?.State.endsWith('paused')) return { tone: 'bad', word: 'update paused' };
   if (Update?.State === 'updating') return { tone: 'busy', word: 'updating' };

@@ -59,3 +59,32 @@ export function labelsText(labels: Readonly<Record<string, string>>): string {
     .map(([key, value]) => (value ? `${key}=${value}` : key))
     .join('\n');
 }
+
+/** The items to show, and the number of the others. "and 1 more" would take the place of that item. */
+export function cutOff<T>(items: readonly T[], most: number): [readonly T[], number] {
+  return items.length > most + 1 ? [items.slice(0, most), items.length - most] : [items, 0];
+}
+
+/** In the browser's time zone: `14:03:05`, or `Dec 24 2026 14:03:05` on another day. */
+export function localTime(at: string, nowMs: number): string {
+  const time = new Date(at);
+  const day = time.toDateString();
+  const clock = time.toTimeString().slice(0, 8);
+  return day === new Date(nowMs).toDateString() ? clock : `${day.slice(4)} ${clock}`;
+}
+
+/** Managers write times in RFC 3339, because they don't know the reader's time zone. */
+export function withLocalTimes(text: string, nowMs: number): string {
+  return text.replace(/\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z/g, (at) =>
+    Number.isNaN(Date.parse(at)) ? at : localTime(at, nowMs),
+  );
+}
+
+const remedyWithCommand =
+  /^(.*?: )??((?:shoal|docker|sudo|systemctl|journalctl|timedatectl|apt-get|modprobe|sysctl|ufw|firewall-cmd)(?: .*?)?)( \(.*\))?$/;
+
+/** A remedy is a sentence, a command, or both: `on h1: systemctl start shoald`. A remark in brackets can follow. */
+export function splitRemedy(remedy: string): { words: string; command: string } {
+  const [, purpose = '', command, remark = ''] = remedyWithCommand.exec(remedy) ?? [];
+  return command ? { words: `${purpose}${remark.trim()}`.trim(), command } : { words: remedy, command: '' };
+}

@@ -9,6 +9,10 @@ const axis = { stroke: '#78869a', grid: { stroke: '#78869a28', width: 1 }, ticks
 const line = { stroke: '#2f8ae8', fill: '#2f8ae824', width: 2 };
 const powersOfTwo = Array.from({ length: 52 }, (_, power) => 2 ** power);
 
+function timeRange(first: number, last: number): [number, number] {
+  return [Math.min(first, last - 30), last];
+}
+
 export function makeChart(element: HTMLElement, format: (value: number) => string, isBytes: boolean) {
   const clockTime = (seconds: number) => new Date(seconds * 1000).toTimeString().slice(0, 8);
   /** The legend shows the point under the pointer, else the last one. */
@@ -24,7 +28,8 @@ export function makeChart(element: HTMLElement, format: (value: number) => strin
       height,
       cursor: { y: false, drag: { x: false } },
       scales: {
-        x: { range: (_, min, max) => [Math.min(min, max - 30), max] },
+        // uPlot would widen a single point to days.
+        x: { range: ({ data: [times] }) => timeRange(times[0] ?? 0, times[times.length - 1] ?? 0) },
         y: { range: (_, _min, max) => [0, Math.max(1.15 * max, isBytes ? 2 ** 20 : 1e7)] },
       },
       axes: [

@@ -4,7 +4,7 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import { now } from '../data/clock.ts';
 import type { Health } from '../data/health.ts';
 import { href, route } from '../data/route.ts';
-import { relativeTime } from '../data/text.ts';
+import { localTime, relativeTime, withLocalTimes } from '../data/text.ts';
 
 export interface Parent {
   children?: ComponentChildren;
@@ -60,10 +60,15 @@ export function Problem({ text }: { text: string | undefined }) {
 export function Time({ at }: { at: string | undefined }) {
   if (!at) return null;
   return (
-    <time dateTime={at} title={at}>
+    <time dateTime={at} title={localTime(at, 0)}>
       {relativeTime(Date.parse(at) - now.value)}
     </time>
   );
+}
+
+/** A sentence of the managers, with its times in the user's time zone. */
+export function readable(text: string): string {
+  return withLocalTimes(text, now.peek());
 }
 
 /** Empty values are left out. */

@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 import type { Health } from '../data/health.ts';
 import { href } from '../data/route.ts';
 import { formatCount, matcher, naturalOrder } from '../data/text.ts';
-import { Badge, Search, Time } from './elements.tsx';
+import { Badge, readable, Search, Time } from './elements.tsx';
 
 export interface Column<T> {
   readonly title: string;
@@ -23,6 +23,9 @@ interface Props<T> {
 }
 
 const pageSize = 50;
+/** Columns with these titles have sentences of the managers, or only links and buttons. */
+const sentenceTitles = ['Reason', 'Message'];
+const controlTitles = ['Open', 'Action'];
 
 export function linkColumn<T>(
   title: string,
@@ -77,12 +80,16 @@ export function Table<T>({ noun, rows, keyOf, columns, hasFilter = true }: Props
           <tr>
             {columns.map(({ title }) => (
               <th key={title} scope="col" aria-sort={title === order.title ? direction : undefined}>
-                <button
-                  type="button"
-                  onClick={() => setOrder({ title, sign: title === order.title ? -order.sign : 1 })}
-                >
-                  {title}
-                </button>
+                {controlTitles.includes(title) ? (
+                  <small>{title}</small>
+                ) : (
+                  <button
+                    type="button"
+                    onClick={() => setOrder({ title, sign: title === order.title ? -order.sign : 1 })}
+                  >
+                    {title}
+                  </button>
+                )}
               </th>
             ))}
           </tr>
@@ -90,9 +97,9 @@ export function Table<T>({ noun, rows, keyOf, columns, hasFilter = true }: Props
         <tbody>
           {shown.map((row) => (
             <tr key={keyOf(row)}>
-              {columns.map(({ title, value, show = value }) => (
-                <td key={title} data-title={title}>
-                  {show(row)}
+              {columns.map((column) => (
+                <td key={column.title} data-title={column.title}>
+                  {cellOf(column, row)}
                 </td>
               ))}
             </tr>
@@ -107,6 +114,11 @@ export function Table<T>({ noun, rows, keyOf, columns, hasFilter = true }: Props
       {found.length > pageSize && <Pages first={first} count={found.length} onPage={setPage} />}
     </div>
   );
+}
+
+function cellOf<T>({ title, value, show }: Column<T>, row: T): ComponentChildren {
+  if (show) return show(row);
+  return sentenceTitles.includes(title) ? readable(String(value(row) ?? '')) : value(row);
 }
 
 function Pages({ first, count, onPage }: { first: number; count: number; onPage: (page: number) => void }) {

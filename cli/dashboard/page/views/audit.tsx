@@ -2,6 +2,7 @@
 import { useState } from 'preact/hooks';
 import type { AuditRecord } from '../../../../proto/objects/access.ts';
 import { useApi } from '../data/api.ts';
+import { readableDifference } from '../data/change-text.ts';
 import { stateHealth } from '../data/health.ts';
 import { Heading, Problem } from '../parts/elements.tsx';
 import { type Column, healthColumn, Table, timeColumn } from '../parts/table.tsx';
@@ -21,7 +22,7 @@ const columns: Column<AuditRecord>[] = [
         {Changes.map(({ Action, Kind, Name, Difference }) => (
           <div key={`${Action} ${Kind} ${Name}`}>
             {Action} {Kind} <b>{Name}</b>
-            <pre>{Difference.join('\n')}</pre>
+            <pre>{Difference.map(readableDifference).join('\n')}</pre>
           </div>
         ))}
         <p>{Reason}</p>

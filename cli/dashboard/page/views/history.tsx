@@ -1,52 +1,66 @@
 /** The changes of a service or stack, and the runs of a job. */
 
+import { useState } from 'preact/hooks';
 import type { ServiceRow } from '../../../../proto/api/overview.ts';
 import type { HistoryEntry, Run, RunsAnswer } from '../../../../proto/api/services.ts';
-import { Action } from '../actions/dialog.tsx';
-import { RollBackTo } from '../actions/service-actions.tsx';
+import { formatDurationMs } from '../../../../proto/syntax/duration.ts';
+import { RollBackAction, type Target } from '../actions/planned-change.tsx';
 import { useApi } from '../data/api.ts';
+import { changeLines } from '../data/change-text.ts';
+import { mayDeploy } from '../data/cluster.ts';
 import { stateHealth } from '../data/health.ts';
-import { Problem } from '../parts/elements.tsx';
+import { href } from '../data/route.ts';
+import { Checkbox, Problem, readable } from '../parts/elements.tsx';
 import { healthColumn, Table, timeColumn } from '../parts/table.tsx';
 
-export function History({
-  kind,
-  name,
-  version,
-}: {
-  kind: 'service' | 'stack';
-  name: string;
-  version: number;
-}) {
+export function History({ kind, name, version }: Target & { version: number }) {
   const { value, error } = useApi<HistoryEntry[]>(`/${kind}s/${encodeURIComponent(name)}/history`, version);
+  const [showsValues, setShowsValues] = useState(false);
   if (!value) return <Problem text={error} />;
-  const rollBack = (entry: HistoryEntry) =>
-    entry === value[0]
-      ? 'current'
-      : entry.IsKept && (
-          <Action
-            label={`Roll back to ${entry.Number}`}
-            opens={() => <RollBackTo kind={kind} name={name} entry={entry} />}
-          />
-        );
+  // A rollback of a service creates no revision, so its entry has the number of an earlier one.
+  const isReturn = (entry: HistoryEntry) => {
+    const older = value.slice(value.indexOf(entry) + 1).map((one) => one.Number);
+    return older[0] !== entry.Number && older.some((number) => number >= entry.Number);
+  };
+  const rollBack = (entry: HistoryEntry) => {
+    if (entry === value[0]) return 'current';
+    const isOffered =
+      entry.IsKept &&
+      entry.Number !== value[0]!.Number &&
+      entry === value.findLast((one) => one.Number === entry.Number);
+    return isOffered && <RollBackAction kind={kind} name={name} to={entry.Number} />;
+  };
+  const linesOf = ({ What }: HistoryEntry) => changeLines(What, showsValues).map(readable).join('\n');
   return (
-    <Table<HistoryEntry>
-      noun="changes"
-      rows={value}
-      keyOf={(entry) => `${entry.Number} ${entry.At}`}
-      hasFilter={false}
-      columns={[
-        { title: 'Number', value: (entry) => entry.Number || '' },
-        timeColumn('Time', ({ At }) => At),
-        { title: 'By', value: ({ By }) => By },
-        { title: 'Change', value: ({ What }) => What },
-        { title: 'Action', value: () => '', show: rollBack },
-      ]}
-    />
+    <>
+      {mayDeploy.value && (
+        <Checkbox label="Show values that may be passwords" value={showsValues} onInput={setShowsValues} />
+      )}
+      <Table<HistoryEntry>
+        noun="changes"
+        rows={value}
+        keyOf={(entry) => `${entry.Number} ${entry.At}`}
+        hasFilter={false}
+        columns={[
+          {
+            title: kind === 'service' ? 'Revision' : 'Deployment',
+            value: (entry) => (isReturn(entry) ? `back to ${entry.Number}` : entry.Number || ''),
+          },
+          timeColumn('Time', ({ At }) => At),
+          { title: 'By', value: ({ By }) => By },
+          { title: 'Change', value: linesOf },
+          { title: 'Action', value: () => '', show: rollBack },
+        ]}
+      />
+    </>
   );
 }
 
-export function Runs({ ID, Version }: ServiceRow) {
+function durationMsOf({ StartedAt, EndedAt }: Run): number | undefined {
+  return StartedAt && EndedAt ? Date.parse(EndedAt) - Date.parse(StartedAt) : undefined;
+}
+
+export function Runs({ ID, Name, Version }: ServiceRow) {
   const { value, error } = useApi<RunsAnswer>(`/services/${ID}/runs`, Version);
   if (!value) return <Problem text={error} />;
   return (
@@ -60,8 +74,18 @@ export function Runs({ ID, Version }: ServiceRow) {
         healthColumn(({ Outcome }) => stateHealth(Outcome), 'Outcome'),
         {
           title: 'Duration',
-          value: ({ StartedAt, EndedAt }) =>
-            StartedAt && EndedAt && `${Math.round((Date.parse(EndedAt) - Date.parse(StartedAt)) / 1000)} s`,
+          value: durationMsOf,
+          show: (run) => durationMsOf(run) !== undefined && formatDurationMs(durationMsOf(run)!),
+        },
+        {
+          title: 'Open',
+          value: () => '',
+          show: ({ TaskID, StartedAt }) =>
+            TaskID ? (
+              <a href={href('tasks', TaskID, 'logs')}>Logs</a>
+            ) : (
+              StartedAt && <a href={href('services', Name, 'logs')}>Logs of the job</a>
+            ),
         },
       ]}
     />

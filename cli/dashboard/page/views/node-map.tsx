@@ -5,13 +5,14 @@ import type { Amounts, NodeRow, Usage } from '../../../../proto/api/overview.ts'
 import { nodes, reservedOn, taskName, tasksOn } from '../data/cluster.ts';
 import { nodeHealth, taskHealth } from '../data/health.ts';
 import { href } from '../data/route.ts';
-import { counted, labelsText, matcher, naturalOrder } from '../data/text.ts';
-import { Badge, Search } from '../parts/elements.tsx';
+import { counted, cutOff, labelsText, matcher, naturalOrder } from '../data/text.ts';
+import { Badge, readable, Search } from '../parts/elements.tsx';
 import { Meter, resources } from '../parts/usage.tsx';
 
 const mostCards = 24;
 const squaresInBlock = 25;
 const mostTasksOnCard = 24;
+const waitingTones = ['busy', 'bad'];
 
 export function NodeMap({ usage }: { usage: Usage | undefined }) {
   const [search, setSearch] = useState('');
@@ -49,6 +50,7 @@ function NodeCard({ node, used }: { node: NodeRow; used: Amounts | undefined }) 
   const tasks = tasksOn(node)
     .map((task) => ({ ...task, ...taskHealth(task), name: taskName(task) }))
     .sort((a, b) => Number(a.tone === 'good') - Number(b.tone === 'good') || naturalOrder(a.name, b.name));
+  const [shown, more] = cutOff(tasks, mostTasksOnCard);
   return (
     <article class="card column" aria-label={node.Name}>
       <div class="toolbar">
@@ -70,15 +72,13 @@ function NodeCard({ node, used }: { node: NodeRow; used: Amounts | undefined }) 
         ])}
       </div>
       <div class="chips">
-        {tasks.slice(0, mostTasksOnCard).map(({ ID, tone, word, name, Reason }) => (
-          <a key={ID} class={tone} href={href('tasks', ID)} title={Reason ?? word}>
+        {shown.map(({ ID, tone, word, name, Reason }) => (
+          <a key={ID} class={tone} href={href('tasks', ID)} title={Reason ? readable(Reason) : word}>
             {name}
             {tone !== 'good' && ` · ${word}`}
           </a>
         ))}
-        {tasks.length > mostTasksOnCard && (
-          <a href={href('nodes', node.ID)}>and {tasks.length - mostTasksOnCard} more</a>
-        )}
+        {more > 0 && <a href={href('nodes', node.ID)}>and {more} more</a>}
         {tasks.length === 0 && <small>No tasks</small>}
       </div>
     </article>
@@ -109,8 +109,9 @@ function squareOf(node: NodeRow) {
   const tasks = tasksOn(node);
   return {
     node,
+    ...nodeHealth(node),
     count: tasks.length,
-    waiting: tasks.filter((task) => taskHealth(task).tone === 'busy').length,
+    waiting: tasks.filter((task) => waitingTones.includes(taskHealth(task).tone)).length,
   };
 }
 
@@ -118,7 +119,7 @@ function squareOf(node: NodeRow) {
 class Block extends Component<{ squares: ReturnType<typeof squareOf>[] }> {
   override shouldComponentUpdate({ squares }: Block['props']): boolean {
     const shown = this.props.squares;
-    const keys = ['node', 'count', 'waiting'] as const;
+    const keys = ['node', 'word', 'count', 'waiting'] as const;
     return (
       squares.length !== shown.length ||
       squares.some((square, at) => keys.some((key) => square[key] !== shown[at]![key]))
@@ -128,8 +129,7 @@ class Block extends Component<{ squares: ReturnType<typeof squareOf>[] }> {
   render({ squares }: Block['props']) {
     return (
       <div>
-        {squares.map(({ node, count, waiting }) => {
-          const { tone, word } = nodeHealth(node);
+        {squares.map(({ node, tone, word, count, waiting }) => {
           const label = `${node.Name}: ${word}, ${counted(count, 'task')}${waiting > 0 ? `, ${waiting} waiting` : ''}`;
           return (
             <a

@@ -1,12 +1,14 @@
-/** The first view: totals, what needs attention, load, and the nodes with their tasks. */
+/** The first view: problems, totals, load, and the nodes with their tasks. */
 
 import type { Usage } from '../../../../proto/api/overview.ts';
 import { DeployAction } from '../actions/stack-deploy.tsx';
 import { byId, nodes, reservedOn, services, sum, tasks } from '../data/cluster.ts';
 import { isJob, nodeHealth, serviceHealth, taskHealth } from '../data/health.ts';
+import { problems } from '../data/problems.ts';
 import { href } from '../data/route.ts';
-import { formatCount } from '../data/text.ts';
-import { Badge, Heading } from '../parts/elements.tsx';
+import { cutOff, formatCount } from '../data/text.ts';
+import { Badge, Heading, readable } from '../parts/elements.tsx';
+import { ProblemList } from '../parts/problem-list.tsx';
 import { Meter, resources, UsageCharts, useUsage } from '../parts/usage.tsx';
 import { NodeMap } from './node-map.tsx';
 
@@ -19,8 +21,8 @@ export function Overview() {
       <Heading title="Overview">
         <DeployAction />
       </Heading>
+      {problems.value ? <ProblemList problems={problems.value} /> : <Attention />}
       <Totals usage={usage.value} />
-      <Attention />
       <NodeMap usage={usage.value} />
       <UsageCharts {...usage} />
     </>
@@ -70,26 +72,30 @@ function Totals({ usage }: { usage: Usage | undefined }) {
   );
 }
 
+/** For daemons of 0.2.0, which have no list of problems. */
 function Attention() {
   const all = [
     ...nodes.value.map((row) => ({ row, health: nodeHealth(row), link: ['nodes', row.ID] })),
     ...services.value.map((row) => ({ row, health: serviceHealth(row), link: ['services', row.Name] })),
   ];
-  const problems = ['bad', 'busy'].flatMap((tone) => all.filter(({ health }) => health.tone === tone));
-  if (problems.length === 0) return null;
+  const [shown, more] = cutOff(
+    ['bad', 'busy'].flatMap((tone) => all.filter(({ health }) => health.tone === tone)),
+    mostProblems,
+  );
+  if (shown.length === 0) return null;
   return (
     <section class="card column" aria-label="Needs attention">
       <h2>Needs attention</h2>
       <ul class="problems">
-        {problems.slice(0, mostProblems).map(({ row, health, link }) => (
+        {shown.map(({ row, health, link }) => (
           <li key={row.ID}>
-            <Badge {...health} /> <a href={href(...link)}>{row.Name}</a> <span>{row.Reason}</span>
+            <div class="toolbar">
+              <Badge {...health} /> <a href={href(...link)}>{row.Name}</a> {readable(row.Reason ?? '')}
+            </div>
           </li>
         ))}
       </ul>
-      {problems.length > mostProblems && (
-        <small>and {formatCount(problems.length - mostProblems)} more under Services, Jobs and Nodes</small>
-      )}
+      {more > 0 && <small>and {formatCount(more)} more under Services, Jobs and Nodes</small>}
     </section>
   );
 }

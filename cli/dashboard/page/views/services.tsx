@@ -6,10 +6,12 @@ import type { Service } from '../../../../proto/objects/objects.ts';
 import { ServiceActions } from '../actions/service-actions.tsx';
 import { useApi } from '../data/api.ts';
 import { byId, services, tasks } from '../data/cluster.ts';
-import { isJob, serviceHealth } from '../data/health.ts';
+import { isJob, mainProblem, serviceHealth, serviceReason } from '../data/health.ts';
+import { problemsOf } from '../data/problems.ts';
 import { href } from '../data/route.ts';
-import { Facts, Heading, Missing, Problem, Tabs, Time } from '../parts/elements.tsx';
+import { Facts, Heading, Missing, Problem, readable, Tabs, Time } from '../parts/elements.tsx';
 import { Logs } from '../parts/logs.tsx';
+import { ProblemList } from '../parts/problem-list.tsx';
 import { type Column, healthColumn, linkColumn, Table, timeColumn } from '../parts/table.tsx';
 import { resources, UsageOf, useUsage } from '../parts/usage.tsx';
 import { History, Runs } from './history.tsx';
@@ -31,7 +33,7 @@ function columnsWith(...middle: Column<ServiceRow>[]): Column<ServiceRow>[] {
     healthColumn(serviceHealth),
     { title: 'Tasks', value: tasksText },
     ...middle,
-    { title: 'Reason', value: ({ Reason }) => Reason },
+    { title: 'Reason', value: serviceReason },
   ];
 }
 
@@ -85,15 +87,17 @@ export function ServiceView({ name }: { name: string }) {
       <Heading title={name} health={health}>
         <ServiceActions service={service} />
       </Heading>
-      {Reason && (
+      <ProblemList problems={problemsOf(ID).filter(({ IsPlanned }) => !(IsPlanned && Reason))} />
+      {Reason && (isUpdating || !mainProblem(ID)) && (
         <div class={`note column ${health.tone}`}>
           {isUpdating && (
-            <label>
-              {Update.Done} of {service.Desired} tasks are up to date
-              <progress value={Update.Done} max={service.Desired} />
-            </label>
+            <progress
+              aria-label={`${Update.Done} of ${service.Desired} tasks are up to date`}
+              value={Update.Done}
+              max={service.Desired}
+            />
           )}
-          {Reason}
+          {readable(Reason)}
         </div>
       )}
       <Facts
@@ -105,8 +109,8 @@ export function ServiceView({ name }: { name: string }) {
           Networks: service.Networks.map((id) => byId.network.value.get(id)?.Name ?? id).join(', '),
           Schedule: scheduleText(service),
           'Next run': Cron?.NextAt && <Time at={Cron.NextAt} />,
-          Autoscaling: service.Autoscale,
-          'Last update': !isUpdating && Update?.Message,
+          Autoscaling: readable(service.Autoscale ?? ''),
+          'Last update': !isUpdating && readable(Update?.Message ?? ''),
         }}
       />
       <Tabs

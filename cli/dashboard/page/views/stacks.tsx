@@ -1,10 +1,13 @@
 /** The list of stacks, and one stack. */
 
 import type { ServiceRow } from '../../../../proto/api/overview.ts';
+import { RemoveAction } from '../actions/planned-change.tsx';
 import { DeployAction } from '../actions/stack-deploy.tsx';
 import { stacks, tasks } from '../data/cluster.ts';
-import { isJob, serviceHealth, worst } from '../data/health.ts';
+import { isJob, serviceHealth, serviceReason, worst } from '../data/health.ts';
+import { problemsOf } from '../data/problems.ts';
 import { Heading, Missing, Tabs } from '../parts/elements.tsx';
+import { ProblemList } from '../parts/problem-list.tsx';
 import { healthColumn, linkColumn, Table } from '../parts/table.tsx';
 import { UsageOf } from '../parts/usage.tsx';
 import { History } from './history.tsx';
@@ -15,7 +18,15 @@ function stackHealth(services: readonly ServiceRow[]) {
   const health = worst(services.map(serviceHealth))!;
   const runs = services.some(({ Running }) => Running > 0);
   if (runs && health.tone === 'good') return { ...health, word: 'running' };
-  return runs && health.tone === 'bad' ? { ...health, word: 'degraded' } : health;
+  return runs && health.word === 'not running' ? { ...health, word: 'degraded' } : health;
+}
+
+/** The reason of the service that gives the stack its state, else of the first that has one. */
+function stackReason(services: readonly ServiceRow[]) {
+  const explained = services.filter(serviceReason);
+  const word = worst(explained.map(serviceHealth))?.word;
+  const service = explained.find((one) => serviceHealth(one).word === word);
+  return service && `${service.Name}: ${serviceReason(service)}`;
 }
 
 export function Stacks() {
@@ -40,8 +51,7 @@ export function Stacks() {
           },
           {
             title: 'Reason',
-            value: ([, services]) =>
-              services.flatMap(({ Name, Reason }) => (Reason ? `${Name}: ${Reason}` : []))[0],
+            value: ([, services]) => stackReason(services),
           },
         ]}
       />
@@ -56,8 +66,10 @@ export function StackView({ name }: { name: string }) {
   return (
     <>
       <Heading title={name} health={stackHealth(services)}>
+        <RemoveAction kind="stack" name={name} />
         <DeployAction stack={name} />
       </Heading>
+      <ProblemList problems={[...ids].flatMap(problemsOf)} />
       <Tabs
         of={{
           Services: (

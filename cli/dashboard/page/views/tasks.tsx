@@ -8,9 +8,15 @@ import { useApi } from '../data/api.ts';
 import { byId, mayDeploy, nodeName, services, taskName, tasks } from '../data/cluster.ts';
 import { stateHealth, taskHealth } from '../data/health.ts';
 import { href } from '../data/route.ts';
-import { Facts, Heading, Problem, Tabs } from '../parts/elements.tsx';
+import { Facts, Heading, Problem, readable, Tabs } from '../parts/elements.tsx';
 import { Logs } from '../parts/logs.tsx';
 import { type Column, healthColumn, linkColumn, Table, timeColumn } from '../parts/table.tsx';
+
+/** Of the response of GET /tasks/ID. */
+interface InspectedTask {
+  readonly Spec: { ContainerSpec?: { Image: string } };
+  readonly NetworksAttachments?: { Network: { Spec: { Name: string } }; Addresses?: string[] }[];
+}
 
 const columns: Column<TaskRow>[] = [
   linkColumn('Task', 'tasks', taskName, ({ ID }) => ID),
@@ -70,6 +76,7 @@ export function EndedTasks({ serviceId }: { serviceId: string }) {
         { title: 'Node', value: ({ Node }) => Node },
         timeColumn('Ended', ({ Timeline }) => Timeline.at(-1)?.At),
         { title: 'Reason', value: ({ Reason }) => Reason },
+        { title: 'Open', value: () => '', show: ({ ID }) => <a href={href('tasks', ID, 'logs')}>Logs</a> },
       ]}
     />
   );
@@ -77,7 +84,9 @@ export function EndedTasks({ serviceId }: { serviceId: string }) {
 
 export function TaskView({ name: id }: { name: string }) {
   const path = `/tasks/${encodeURIComponent(id)}`;
-  const { value: task, error } = useApi<TaskWhy>(`${path}/why`, byId.task.value.get(id));
+  const row = byId.task.value.get(id);
+  const { value: task, error } = useApi<TaskWhy>(`${path}/why`, row);
+  const { Spec, NetworksAttachments = [] } = useApi<InspectedTask>(path, row).value ?? {};
   if (!task) return <Problem text={error} />;
   const service = task.Name.split('.', 1)[0]!;
   const steps = task.Timeline.map((step, key) => ({ ...step, key }));
@@ -97,13 +106,17 @@ export function TaskView({ name: id }: { name: string }) {
   );
   return (
     <>
-      <Heading title={task.Name} health={stateHealth(task.State)} />
+      <Heading title={task.Name} health={row ? taskHealth(row) : stateHealth(task.State)} />
       <Problem text={error} />
-      {task.Reason && <p class="note busy">{task.Reason}</p>}
+      {task.Reason && <p class="note busy">{readable(task.Reason)}</p>}
       <Facts
         of={{
           Service: <a href={href('services', service)}>{service}</a>,
           Node: task.Node,
+          Image: Spec?.ContainerSpec?.Image,
+          Addresses: NetworksAttachments.flatMap(({ Network, Addresses = [] }) =>
+            Addresses.map((address) => `${address.split('/', 1)[0]} (${Network.Spec.Name})`),
+          ).join('\n'),
           'Desired state': task.DesiredState,
           ID: task.ID,
         }}

@@ -168,6 +168,19 @@ describe('api: plans', () => {
     assert.equal((await api.get('/configs/app_conf')).json.Spec.Data, Buffer.from('two').toString('base64'));
   });
 
+  it('can be deployed by their version when a service joins a new network', async () => {
+    await api.put('/stacks/app', body(service('web', 'web:1')));
+    const TaskTemplate = { ContainerSpec: { Image: 'web:1' }, Networks: [{ Target: 'app_back' }] };
+    const Compiled = {
+      Services: [service('web', 'web:1', { TaskTemplate })],
+      Networks: [{ Name: 'app_back', Labels: own }],
+    };
+    const shown = (await api.post('/stacks/app/plan', { Source: 's', Compiled })).json;
+    assert.match(shown.Services[0].Differences[0], /^Networks.*app_back/);
+    const answer = await api.put(`/stacks/app?planVersion=${shown.Version}`, { Source: 's', Compiled });
+    assert.equal(answer.status, 200, answer.text);
+  });
+
   it('work for an update of a service, too', async () => {
     await api.put('/stacks/app', body(service('web', 'web:1')));
     task('t1', 1, 'n2');

@@ -1,0 +1,69 @@
+/** Problems with their causes and remedies. */
+import { useState } from 'preact/hooks';
+import { objectText, type Problem, type ProblemObject } from '../../../../proto/api/problems.ts';
+import { problemHealth } from '../data/health.ts';
+import { href } from '../data/route.ts';
+import { cutOff, formatCount, splitRemedy } from '../data/text.ts';
+import { Badge, CommandLine, readable, Time } from './elements.tsx';
+
+const mostAtFirst = 4;
+const mostAdded = 50;
+
+function linkTo({ Type, ID, Name }: ProblemObject): string | undefined {
+  if (Type === 'service') return href('services', Name);
+  if (Type === 'node') return href('nodes', ID);
+  if (Type === 'cluster') return href('nodes');
+  return Type === 'image' ? undefined : href(`${Type}s`);
+}
+
+export function ProblemList({ problems }: { problems: readonly Problem[] }) {
+  const [most, setMost] = useState(mostAtFirst);
+  if (problems.length === 0) return null;
+  const [shown, more] = cutOff(
+    problems.toSorted((a, b) => Number(a.IsPlanned ?? false) - Number(b.IsPlanned ?? false)),
+    most,
+  );
+  return (
+    <section class="card column" aria-label="Problems">
+      <h2>Problems</h2>
+      <ul class="problems">
+        {shown.map((problem) => (
+          <Item key={problem.ID} {...problem} />
+        ))}
+      </ul>
+      {more > 0 && (
+        <div>
+          <button type="button" onClick={() => setMost(most + mostAdded)}>
+            {more > mostAdded + 1 ? `Show ${mostAdded} of ${formatCount(more)} more` : `Show ${more} more`}
+          </button>
+        </div>
+      )}
+    </section>
+  );
+}
+
+function Item(problem: Problem) {
+  const { Object: object, Cause, Since, Remedies, TaskID } = problem;
+  const link = linkTo(object);
+  return (
+    <li>
+      <div class="toolbar">
+        <Badge {...problemHealth(problem)} />
+        {link ? <a href={link}>{objectText(object)}</a> : <b>{objectText(object)}</b>}
+        <small>
+          began <Time at={Since} />
+        </small>
+        {TaskID && <a href={href('tasks', TaskID, 'logs')}>Logs</a>}
+      </div>
+      <p>{readable(Cause)}</p>
+      <div class="toolbar">
+        {Remedies.map(splitRemedy).map(({ words, command }) => (
+          <div key={words + command} class="remedy">
+            {words && <small>{readable(words)}</small>}
+            {command && <CommandLine line={command} />}
+          </div>
+        ))}
+      </div>
+    </li>
+  );
+}
