@@ -102,3 +102,13 @@ export interface Run {
   TaskID?: string;
   Outcome: CronRun['Outcome'];
 }
+
+/** The plan for removing another object than a service or stack, or for moving or restoring a volume. */
+export interface ActionPlan {
+  /** With `?planVersion=`, the action is refused unless its plan still has this version. */
+  readonly Version: string;
+  /** What the action does, as sentences. */
+  readonly Effects: readonly string[];
+  /** Why the action would be refused at present. */
+  readonly Refusal?: string;
+}

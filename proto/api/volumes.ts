@@ -2,6 +2,7 @@
 
 import type { BackupState, VolumeOperation, VolumeOutcome } from '../objects/volume.ts';
 import { isSlotPin } from '../options/volume-mounts.ts';
+import type { ActionPlan } from './services.ts';
 
 /**
  * - `reserved`: no task has started on it yet.
@@ -136,4 +137,17 @@ export interface MountWarning {
   readonly Service: string;
   readonly Message: string;
   readonly Remedy: string;
+}
+
+/** The response of POST /swarm/volumes/NAME/remove/plan. */
+export interface VolumeRemovalPlan extends ActionPlan {
+  readonly DeletesData: boolean;
+}
+
+/** The response of POST /swarm/volumes/NAME/move/plan. */
+export interface MovePlan extends ActionPlan {
+  /** The node that the plan is for. Absent when no node was named and none is suitable. */
+  readonly NodeID?: string;
+  /** All other nodes, the best first. */
+  readonly Targets: readonly { readonly ID: string; readonly Name: string; readonly Refusal?: string }[];
 }

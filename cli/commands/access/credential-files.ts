@@ -1,31 +1,11 @@
-/** The files that give a user's key and certificate to the docker CLI and to browsers. */
+/** The file that gives a user's key and certificate to browsers. */
 import { spawnSync } from 'node:child_process';
 import { createPrivateKey } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { createTar } from 'nanotar';
 import type { IssuedResponse } from '../../../proto/api/users.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-
-/** The archive that `docker context import` reads. */
-export function dockerContext(
-  { Name, Endpoint, TrustRoot, Certificate }: IssuedResponse,
-  keyPem: string,
-): Uint8Array {
-  const meta = {
-    Name,
-    Metadata: { Description: `Shoal user ${Name}` },
-    Endpoints: { docker: { Host: `tcp://${Endpoint}`, SkipTLSVerify: false } },
-  };
-  const files = [
-    { name: 'meta.json', data: JSON.stringify(meta) },
-    { name: 'tls/docker/ca.pem', data: TrustRoot },
-    { name: 'tls/docker/cert.pem', data: Certificate },
-    { name: 'tls/docker/key.pem', data: keyPem },
-  ];
-  return createTar(files, { attrs: { mode: '600', uid: 0, gid: 0 } });
-}
 
 /** Throws when browserFile would fail for lack of its program. */
 export function requireOpenssl(): void {

@@ -4,6 +4,7 @@ import { type Command, Option } from 'commander';
 import type { IssuedResponse, UserResponse } from '../../../proto/api/users.ts';
 import { hostGrants, sharedKinds, type UserRole, userRoles } from '../../../proto/objects/access.ts';
 import { newTokenSecret } from '../../../proto/pki/credentials.ts';
+import { dockerContext } from '../../../proto/pki/docker-context.ts';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, collect, listOptions } from '../../client/command-context.ts';
@@ -13,7 +14,7 @@ import { naturalOrder } from '../../output/value-text.ts';
 import { realRandom } from '../../runtime.ts';
 import { UsageError } from '../../usage-error.ts';
 import { addRemove } from '../secret-config.ts';
-import { browserFile, dockerContext, requireOpenssl } from './credential-files.ts';
+import { browserFile, requireOpenssl } from './credential-files.ts';
 
 interface CertificateFlags {
   readonly endpoint?: string;

@@ -5,9 +5,11 @@ import { type FunctionComponent, render } from 'preact';
 import { notice, openDialog } from './actions/dialog.tsx';
 import { connectionProblem, followCluster, isAdmin, mayDeploy, user } from './data/cluster.ts';
 import { href, route } from './data/route.ts';
+import { Users } from './objects/users.tsx';
+import { VolumeView } from './objects/volume-view.tsx';
 import { Badge, Missing, Problem } from './parts/elements.tsx';
 import { Audit } from './views/audit.tsx';
-import { Networks, Secrets } from './views/networks-secrets.tsx';
+import { Configs, Networks, Secrets } from './views/networks-secrets.tsx';
 import { Nodes, NodeView } from './views/nodes.tsx';
 import { Overview } from './views/overview.tsx';
 import { Jobs, Services, ServiceView } from './views/services.tsx';
@@ -31,8 +33,10 @@ const sections: readonly Section[] = [
   { path: 'tasks', title: 'Tasks', List: Tasks, One: TaskView },
   { path: 'nodes', title: 'Nodes', List: Nodes, One: NodeView },
   { path: 'networks', title: 'Networks', List: Networks },
-  { path: 'volumes', title: 'Volumes', List: Volumes },
+  { path: 'volumes', title: 'Volumes', List: Volumes, One: VolumeView },
   { path: 'secrets', title: 'Secrets', List: Secrets, isOffered: mayDeploy },
+  { path: 'configs', title: 'Configs', List: Configs },
+  { path: 'users', title: 'Users', List: Users, isOffered: isAdmin },
   { path: 'audit', title: 'Audit log', List: Audit, isOffered: isAdmin },
 ];
 

@@ -37,12 +37,15 @@ export const routeRights: Readonly<Record<string, Right>> = {
 
   'GET /swarm/volumes': 'view',
   'GET /swarm/volumes/:name': 'view',
+  'POST /swarm/volumes/:name/remove/plan': 'deploy',
   'DELETE /swarm/volumes/:name': 'deploy',
   'GET /swarm/volumes/:name/snapshots': 'deploy',
   'POST /swarm/volumes/:name/backup': 'deploy',
   'POST /swarm/volumes/:name/restore': 'deploy',
+  'POST /swarm/volumes/:name/restore/plan': 'deploy',
   'POST /swarm/volumes/:name/assign': 'deploy',
   'POST /swarm/volumes/:name/move': 'deploy',
+  'POST /swarm/volumes/:name/move/plan': 'deploy',
   'POST /swarm/volumes/:name/cancel': 'deploy',
   'POST /swarm/volumes/:name/import': 'deploy',
   'POST /swarm/volumes/:name/export': 'deploy',
@@ -65,6 +68,7 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'POST /nodes/:id/promote': 'admin',
   'POST /nodes/:id/prune-images': 'admin',
   'POST /nodes/:id/renew-certificate': 'admin',
+  'POST /nodes/:id/remove/plan': 'admin',
   'DELETE /nodes/:id': 'admin',
 
   'GET /services': 'view',
@@ -110,6 +114,7 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'GET /networks/:id': 'view',
   'GET /networks/:id/endpoints': 'view-all',
   'POST /networks/create': 'deploy',
+  'POST /networks/:id/remove/plan': 'deploy',
   'DELETE /networks/:id': 'deploy',
   'POST /networks/:id/connect': 'engine',
   'POST /networks/:id/disconnect': 'engine',
@@ -121,6 +126,7 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'POST /secrets/:id/update': 'deploy',
   'POST /secrets/:id/versions': 'deploy',
   'POST /secrets/:id/rollback': 'deploy',
+  'POST /secrets/:id/remove/plan': 'deploy',
   'DELETE /secrets/:id': 'deploy',
   'GET /configs': 'view',
   'GET /configs/:id': 'view',
@@ -128,6 +134,7 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'POST /configs/:id/update': 'deploy',
   'POST /configs/:id/versions': 'deploy',
   'POST /configs/:id/rollback': 'deploy',
+  'POST /configs/:id/remove/plan': 'deploy',
   'DELETE /configs/:id': 'deploy',
 
   'GET /users/me': 'view',
@@ -135,6 +142,7 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'POST /users/create': 'admin',
   'POST /users/:name/update': 'admin',
   'POST /users/:name/renew': 'admin',
+  'POST /users/:name/remove/plan': 'admin',
   'DELETE /users/:name': 'admin',
   'GET /audit': 'admin',
 
@@ -198,6 +206,7 @@ export function refusalOfRight(caller: Caller, right: Right, request: string): s
 export function isChange(method: string, path: string): boolean {
   if (['GET', 'HEAD', 'OPTIONS'].includes(method)) return false;
   if (/^\/nodes\/[^/]+\/prune-images\/?$/.test(path)) return true;
+  if (/^\/(networks|swarm\/volumes)\/[^/]+\/(remove|move|restore)\/plan$/.test(path)) return false;
   // These only change the store, and their records are in their log entries.
   if (/^\/((services|stacks|secrets|configs|nodes|users)\/|swarm\/(images|webhooks))/.test(path))
     return false;

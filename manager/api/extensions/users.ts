@@ -13,9 +13,11 @@ import { isGrant } from '../../model/access/grants.ts';
 import { changeOfUser, findUser, listUsers } from '../../model/access/users.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
+import { actionPlan, requireShownPlan } from '../http/action-plans.ts';
 import { clusterObject } from '../http/lookup.ts';
 import { jsonBody, managedCluster, pathOf, scopeOf } from '../http/request.ts';
 import { check } from '../validation/fields.ts';
+import { userRemoval } from '../validation/removal-intents.ts';
 
 /** How this daemon serves the API over TCP. */
 export interface TcpService {
@@ -92,9 +94,16 @@ export function userRoutes(host: ApiHost, tcp: TcpService): Router {
     await saveUser(host, request, (view) => ({ ...userIn(view, request), ...rights }));
     response.status(200).end();
   });
+  const removalOf = (view: View, request: Request) =>
+    userRemoval(userIn(view, request), scopeOf(request).caller.Name);
+  routes.post('/users/:name/remove/plan', async (request, response) => {
+    const { store } = await managedCluster(host, request);
+    response.json(actionPlan(removalOf(store, request)));
+  });
   routes.delete('/users/:name', async (request, response) => {
     await retryOnConflict(async () => {
       const managed = await managedCluster(host, request);
+      requireShownPlan(request, () => removalOf(managed.store, request));
       await managed.propose([changeOfUser(managed.store, userIn(managed.store, request).Name, undefined)]);
     });
     response.status(204).end();

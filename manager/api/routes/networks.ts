@@ -20,6 +20,7 @@ import {
   sendEngineResponse,
   shownName,
 } from '../engine/engine-networks.ts';
+import { actionPlan, requireShownPlan } from '../http/action-plans.ts';
 import {
   checkFilters,
   hasLabels,
@@ -28,6 +29,7 @@ import {
   readFilters,
   wordsOf,
 } from '../http/filters.ts';
+import { lookup } from '../http/lookup.ts';
 import { localNetwork, networkResponse, predefinedNetworks } from '../http/object-responses.ts';
 import {
   commit,
@@ -43,6 +45,7 @@ import {
 import { type NetworkCreateRequest, readNetworkCreate } from '../validation/cluster-schema.ts';
 import { checkNetwork } from '../validation/network-validation.ts';
 import { networkUser } from '../validation/removal-check.ts';
+import { networkRemoval } from '../validation/removal-intents.ts';
 import { pruneNetworks } from './network-prune.ts';
 import { servicesOnNetwork } from './network-services.ts';
 
@@ -56,6 +59,11 @@ export function networkRoutes(host: ApiHost, engine: EngineClient): Router {
     response.json({ NetworksDeleted: await pruneNetworks(host, engine, request) });
   });
   routes.get('/networks/:id', (request, response) => inspectNetwork(host, engine, request, response));
+  routes.post('/networks/:id/remove/plan', async (request, response) => {
+    const { store } = await managedCluster(host, request);
+    const network = lookup(store, 'network', pathOf(request, 'id'));
+    response.json(actionPlan(networkRemoval(network), () => requireUnused(store, network)));
+  });
   routes.delete('/networks/:id', (request, response) => removeNetwork(host, engine, request, response));
   for (const verb of ['connect', 'disconnect'] as const) {
     routes.post(`/networks/:id/${verb}`, (request, response) =>
@@ -353,6 +361,21 @@ function specOf(body: NetworkCreateRequest): NetworkSpec {
   };
 }
 
+function requireUnused(view: View, network: Network): void {
+  const { Ingress } = network.Spec;
+  const publisher = Ingress ? view.find('service', 'ingress', 'true')[0] : undefined;
+  if (publisher) {
+    throw swarmError(
+      'failed-precondition',
+      `ingress network cannot be removed because service ${publisher.ID} depends on it`,
+    );
+  }
+  const user = networkUser(view, network);
+  if (user !== undefined) {
+    throw swarmError('failed-precondition', `network ${network.ID} is in use by ${user}`);
+  }
+}
+
 async function removeNetwork(
   host: ApiHost,
   engine: EngineClient,
@@ -373,18 +396,8 @@ async function removeNetwork(
   }
   const cluster = await managedCluster(host, request);
   if (found.kind === 'local-only') throw new ShoalError('not-found', `network ${input} not found`);
-  const { Ingress } = found.network.Spec;
-  const publisher = Ingress ? cluster.store.find('service', 'ingress', 'true')[0] : undefined;
-  if (publisher) {
-    throw swarmError(
-      'failed-precondition',
-      `ingress network cannot be removed because service ${publisher.ID} depends on it`,
-    );
-  }
-  const user = networkUser(cluster.store, found.network);
-  if (user !== undefined) {
-    throw swarmError('failed-precondition', `network ${found.network.ID} is in use by ${user}`);
-  }
+  requireShownPlan(request, () => networkRemoval(found.network));
+  requireUnused(cluster.store, found.network);
   await commit(cluster, [{ op: 'remove', kind: 'network', id: found.network.ID }]);
   response.status(204).end();
 }

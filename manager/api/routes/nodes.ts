@@ -10,6 +10,7 @@ import type { Change } from '../../model/change.ts';
 import { requireManagerRelease } from '../../model/feature-version.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
+import { actionPlan, requireShownPlan } from '../http/action-plans.ts';
 import {
   checkFilters,
   type Filters,
@@ -23,6 +24,7 @@ import { nodeResponse } from '../http/object-responses.ts';
 import { commit, looseFlag, managedCluster, pathOf, specBody, versionOf } from '../http/request.ts';
 import { streamList } from '../http/response-stream.ts';
 import { readNodeSpec } from '../validation/cluster-schema.ts';
+import { nodeRemoval } from '../validation/removal-intents.ts';
 
 const roles: readonly NodeRole[] = ['worker', 'manager'];
 const availabilities: readonly NodeAvailability[] = ['active', 'pause', 'drain'];
@@ -55,9 +57,16 @@ export function nodeRoutes(host: ApiHost): Router {
     await commit(cluster, replacement(cluster.store, node, lookupNode(cluster, demote)));
     response.status(200).end();
   });
+  routes.post('/nodes/:id/remove/plan', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    const node = lookupNode(cluster, pathOf(request, 'id'));
+    const check = () => removal(cluster.store, node, looseFlag(request, 'force'), host.clock.now());
+    response.json(actionPlan(nodeRemoval(cluster.store, node), check));
+  });
   routes.delete('/nodes/:id', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const node = lookupNode(cluster, pathOf(request, 'id'));
+    requireShownPlan(request, () => nodeRemoval(cluster.store, node));
     await commit(cluster, removal(cluster.store, node, looseFlag(request, 'force'), host.clock.now()));
     response.status(200).end();
   });

@@ -8,6 +8,7 @@ import { type DataKind, earlierRemovals } from '../../model/services/config-secr
 import type { View } from '../../model/view.ts';
 import { checkBackupSecret, refuseBackupSecretRemoval } from '../../model/volumes/backup-credentials.ts';
 import type { ApiHost } from '../api-host.ts';
+import { actionPlan, requireShownPlan } from '../http/action-plans.ts';
 import { refuseEarlyTemplating } from '../http/api-versions.ts';
 import {
   checkFilters,
@@ -31,6 +32,7 @@ import {
 } from '../http/request.ts';
 import { readConfigSpec, readSecretSpec } from '../validation/cluster-schema.ts';
 import { refuseUsedData } from '../validation/removal-check.ts';
+import { dataRemoval } from '../validation/removal-intents.ts';
 import { checkConfig, checkSecret } from '../validation/spec-validation.ts';
 
 type DataSpec = SecretSpec | ConfigSpec;
@@ -68,6 +70,11 @@ export function secretAndConfigRoutes(host: ApiHost): Router {
     routes.post(`/${kind}s/:id/update`, async (request, response) => {
       await updateLabels(host, kind, request);
       response.status(200).end();
+    });
+    routes.post(`/${kind}s/:id/remove/plan`, async (request, response) => {
+      const { store } = await managedCluster(host, request);
+      const object = lookup(store, kind, pathOf(request, 'id'));
+      response.json(actionPlan(dataRemoval(store, kind, object), () => requireUnused(store, kind, object)));
     });
     routes.delete(`/${kind}s/:id`, async (request, response) => {
       await removeObject(host, kind, request);
@@ -121,9 +128,14 @@ async function updateLabels(host: ApiHost, kind: DataKind, request: Request): Pr
 
 async function removeObject(host: ApiHost, kind: DataKind, request: Request): Promise<void> {
   const cluster = await managedCluster(host, request);
-  const { ID, Spec } = lookup(cluster.store, kind, pathOf(request, 'id'));
-  refuseUsedData(kind, Spec.Name, cluster.store.find('service', kind, ID));
-  if (kind === 'secret') refuseBackupSecretRemoval(cluster.store, Spec.Name);
-  const earlier = earlierRemovals(cluster.store, kind, Spec.Name);
-  await commit(cluster, [{ op: 'remove', kind, id: ID } as Change, ...earlier]);
+  const object = lookup(cluster.store, kind, pathOf(request, 'id'));
+  requireShownPlan(request, () => dataRemoval(cluster.store, kind, object));
+  requireUnused(cluster.store, kind, object);
+  const earlier = earlierRemovals(cluster.store, kind, object.Spec.Name);
+  await commit(cluster, [{ op: 'remove', kind, id: object.ID } as Change, ...earlier]);
+}
+
+function requireUnused(view: View, kind: DataKind, { ID, Spec }: DataObject): void {
+  refuseUsedData(kind, Spec.Name, view.find('service', kind, ID));
+  if (kind === 'secret') refuseBackupSecretRemoval(view, Spec.Name);
 }

@@ -3,6 +3,16 @@ import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { InspectedVolume } from '../../../proto/api/volumes.ts';
+import {
+  browserMissing,
+  checkView,
+  launchBrowser,
+  newPage,
+  rowWith,
+  show,
+  startDashboard,
+} from '../../cli/dashboard/browser.ts';
+import { checkBothSizes, confirmAs, dialogSays, pressIn, pressInRow } from '../../cli/dashboard/dialogs.ts';
 import { isInstalled } from '../../conda-programs.ts';
 import { clientOf, formCluster, runningTasks, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
@@ -257,6 +267,92 @@ describe('lab: backups of volumes', () => {
       shoal('volume', 'restore', 'files', '--as', 'copy'),
       /restore of volume copy failed: on node h2: .* has no directory _data/,
     );
+  });
+
+  it('backs up, restores, moves and removes a volume in the dashboard', async function () {
+    if (browserMissing()) return this.skip();
+    await create(
+      manager,
+      'notes',
+      '--mount',
+      'src=notes,dst=/notes',
+      '--constraint',
+      'node.hostname==h2',
+      ...idle,
+    );
+    const [dashboard, browser] = await Promise.all([
+      startDashboard(`unix://${manager.shoalSocket}`),
+      launchBrowser(),
+    ]);
+    try {
+      const page = await newPage(browser);
+      const sees = (text: string | RegExp) => page.getByRole('main').getByText(text).waitFor();
+      await page.goto(dashboard.link);
+      await waitForRunning(manager, 'notes', 1);
+      fs.writeFileSync(pathOf('notes', 'text'), 'first');
+      await show(page, 'volumes');
+      await page.locator('a[href="#/volumes/notes"]').click();
+      await pressIn(page, 'Back up now');
+      await confirmAs(page, 'Back up', 'shoal volume backup notes');
+      await sees('The backup succeeded');
+      const snapshot = (await volume('notes')).Backup!.LastSuccess!.Snapshot.slice(0, 8);
+
+      fs.writeFileSync(pathOf('notes', 'text'), 'second');
+      const planned = page.waitForResponse(/restore\/plan$/);
+      await pressInRow(page, snapshot, 'Restore');
+      const { Version } = await (await planned).json();
+      await dialogSays(page, `Replaces the data of volume notes with snapshot ${snapshot}, on node h2.`);
+      await dialogSays(page, 'start with the restored data: notes.');
+      await checkBothSizes(page, 'restore');
+      await confirmAs(page, 'Restore', `shoal volume restore --force notes ${snapshot}`);
+      await sees('The restore succeeded');
+      assert.equal(read('notes', 'text'), 'first');
+      await assert.rejects(
+        clientOf(manager).post(`/swarm/volumes/notes/restore?planVersion=${Version}`, { Force: true }),
+        /plan is out of date/,
+      );
+
+      await pressIn(page, 'Move');
+      await dialogSays(page, "node h1 can't run service notes");
+      await shoal('service', 'update', '-d', '--constraint-rm', 'node.hostname==h2', 'notes');
+      await pressIn(page, 'Check again');
+      await dialogSays(page, 'Moves notes from node h2 to node h1.');
+      await checkView(page, 'move');
+      fs.writeFileSync(join(folder, 'hold-rsync'), '');
+      await confirmAs(page, 'Move', 'shoal volume move notes h1');
+      await sees('being moved to node h1');
+      await checkBothSizes(page, 'volume');
+      await pressIn(page, 'Cancel the move');
+      await confirmAs(page, 'Stop the move', 'shoal volume cancel notes');
+      fs.rmSync(join(folder, 'hold-rsync'));
+      await sees(/The move failed.*cancelled/);
+      assert.equal((await volume('notes')).Node, 'h2');
+      await pressIn(page, 'Move');
+      await confirmAs(page, 'Move', 'shoal volume move notes h1');
+      await sees('The move succeeded');
+      assert.equal(read('notes', 'text', manager), 'first');
+
+      await pressIn(page, 'Remove');
+      await dialogSays(page, 'volume notes is in use by notes');
+      await shoal('service', 'rm', 'notes');
+      await pressIn(page, 'Check again');
+      await page.getByLabel('Type notes').fill('note');
+      await pressIn(page.getByRole('dialog'), 'Remove');
+      await dialogSays(page, 'Type notes to delete its data.');
+      await page.getByLabel('Type notes').fill('notes');
+      await checkBothSizes(page, 'remove-volume');
+      await confirmAs(page, 'Remove', 'shoal volume rm notes');
+      assert.equal(fs.existsSync(pathOf('notes', '', manager)), false);
+
+      await pressIn(page, 'Restore a removed volume');
+      await page.getByLabel('Volume name').fill('notes');
+      await confirmAs(page, 'Find', 'shoal volume snapshots notes');
+      await rowWith(page, snapshot, 'pause', 'h2');
+    } finally {
+      fs.rmSync(join(folder, 'hold-rsync'), { force: true });
+      dashboard.stop();
+      await browser.close();
+    }
   });
 
   it('has left the password in no file of the worker and no log', async () => {

@@ -9,10 +9,15 @@ import { counted } from '../data/text.ts';
 import { Action, Dialog } from './dialog.tsx';
 import { changeSpec } from './spec-change.ts';
 
+/** What a command line calls the node. Host names need not be unique. */
+export function nodeReference({ ID, Name }: NodeRow): string {
+  return nodes.value.some((other) => other.Name === Name && other.ID !== ID) ? ID : Name;
+}
+
 export function NodeActions({ node }: { node: NodeRow }) {
   if (!isAdmin.value) return null;
   const { ID, Name } = node;
-  const reference = nodes.value.some((other) => other.Name === Name && other.ID !== ID) ? ID : Name;
+  const reference = nodeReference(node);
   const set = async (availability: 'drain' | 'active') => {
     await changeSpec<ClusterNode>(`/nodes/${ID}`, (spec) => {
       spec.Availability = availability;

@@ -1,21 +1,28 @@
-/** Networks and secrets, with the services that use them. */
+/** Networks, secrets and configs, with the services that use them. */
 
-import type { ServiceRow } from '../../../../proto/api/overview.ts';
+import { useState } from 'preact/hooks';
+import type { NetworkRow, ServiceRow } from '../../../../proto/api/overview.ts';
+import type { Config, Service } from '../../../../proto/objects/objects.ts';
 import { Action } from '../actions/dialog.tsx';
 import { RotateSecret } from '../actions/secret-rotation.tsx';
-import { networks, type SecretRow, secrets, services } from '../data/cluster.ts';
+import { call, useApi } from '../data/api.ts';
+import { networks, type SecretRow, secrets, services, user } from '../data/cluster.ts';
 import { href } from '../data/route.ts';
-import { labelsText } from '../data/text.ts';
-import { Heading } from '../parts/elements.tsx';
+import { formatBytes, labelsText, naturalOrder } from '../data/text.ts';
+import { CreateData, CreateNetwork } from '../objects/creation.tsx';
+import { actionColumn, InfoDialog } from '../objects/forms.tsx';
+import { useLoaded } from '../objects/loading.ts';
+import { Remove } from '../objects/removal.tsx';
+import { Heading, Problem } from '../parts/elements.tsx';
 import { type Column, Table, timeColumn } from '../parts/table.tsx';
 
 const mostLinks = 10;
 
 type UsersOf = (object: { ID: string }) => ServiceRow[];
 
-function usersBy(field: 'Networks' | 'Secrets'): UsersOf {
+function usersBy(idsOf: (service: ServiceRow) => readonly string[]): UsersOf {
   const uses = services.value.flatMap((service) =>
-    [...new Set<string>(service[field])].map((id) => ({ id, service })),
+    [...new Set(idsOf(service))].map((id) => ({ id, service })),
   );
   const grouped = Map.groupBy(uses, ({ id }) => id);
   return ({ ID }) => grouped.get(ID)?.map(({ service }) => service) ?? [];
@@ -43,11 +50,19 @@ function usersColumn(usersOf: UsersOf): Column<{ ID: string }> {
   };
 }
 
+/** A limited user also sees objects that a grant shares. The names in a stack begin with the stack's name. */
+function isOwn(name: string): boolean {
+  const stacks = user.value?.Stacks ?? [];
+  return stacks.length === 0 || stacks.some((stack) => name.startsWith(`${stack}_`));
+}
+
 export function Networks() {
   const flags = ['Ingress', 'Internal', 'Attachable'] as const;
   return (
     <>
-      <Heading title="Networks" />
+      <Heading title="Networks">
+        <Action label="Create a network" opens={() => <CreateNetwork />} isPrimary />
+      </Heading>
       <Table
         noun="networks"
         rows={networks.value}
@@ -64,7 +79,10 @@ export function Networks() {
                 .join(' ')
                 .toLowerCase()} ${labelsText(row.Options)}`.trim(),
           },
-          usersColumn(usersBy('Networks')),
+          usersColumn(usersBy(({ Networks }) => Networks)),
+          ...actionColumn<NetworkRow>(
+            (row) => isOwn(row.Name) && <Remove kind="network" id={row.ID} name={row.Name} />,
+          ),
         ]}
       />
     </>
@@ -72,12 +90,14 @@ export function Networks() {
 }
 
 export function Secrets() {
-  const usersOf = usersBy('Secrets');
+  const usersOf = usersBy(({ Secrets }) => Secrets);
   // Earlier versions are named NAME@n, and matter only while a service uses them.
   const rows = secrets.value.filter((secret) => !secret.Name.includes('@') || usersOf(secret).length > 0);
   return (
     <>
-      <Heading title="Secrets" />
+      <Heading title="Secrets">
+        <Action label="Create a secret" opens={() => <CreateData kind="secret" />} isPrimary />
+      </Heading>
       <Table<SecretRow>
         noun="secrets"
         rows={rows}
@@ -86,19 +106,80 @@ export function Secrets() {
           { title: 'Name', value: ({ Name }) => Name },
           timeColumn('Value set', ({ CreatedAt }) => CreatedAt),
           usersColumn(usersOf),
-          {
-            title: 'Action',
-            value: () => '',
-            show: (secret) =>
+          ...actionColumn<SecretRow>(
+            (secret) =>
               !secret.Name.includes('@') && (
-                <Action
-                  label="Rotate"
-                  opens={() => <RotateSecret secret={secret} users={usersOf(secret)} />}
-                />
+                <>
+                  <Action
+                    label="Rotate"
+                    opens={() => <RotateSecret secret={secret} users={usersOf(secret)} />}
+                  />
+                  {isOwn(secret.Name) && <Remove kind="secret" name={secret.Name} />}
+                </>
               ),
-          },
+          ),
         ]}
       />
     </>
+  );
+}
+
+/** The overview has no configs, so this view reads them and the services' specs itself. */
+export function Configs() {
+  const [version, setVersion] = useState({});
+  const reload = () => setVersion({});
+  const { value, error } = useApi<Config[]>('/configs', version);
+  const specs = useLoaded(
+    services.value.map(({ Version }) => Version),
+    () => call<Service[]>('GET', '/services'),
+  );
+  const used = new Map(specs.value?.map(({ ID, Spec }) => [ID, Spec.TaskTemplate.ContainerSpec.Configs]));
+  const usersOf = usersBy(({ ID }) => used.get(ID)?.map(({ ConfigID }) => ConfigID) ?? []);
+  const rows = value?.filter((config) => !config.Spec.Name.includes('@') || usersOf(config).length > 0);
+  const buttons = ({ Spec }: Config) => (
+    <>
+      <Action label="Show" opens={() => <ConfigContent {...Spec} />} />
+      {!Spec.Name.includes('@') && isOwn(Spec.Name) && (
+        <Remove kind="config" name={Spec.Name} onRemoved={reload} />
+      )}
+    </>
+  );
+  return (
+    <>
+      <Heading title="Configs">
+        <Action
+          label="Create a config"
+          opens={() => <CreateData kind="config" onCreated={reload} />}
+          isPrimary
+        />
+      </Heading>
+      <Problem text={error ?? specs.error} />
+      {rows && (
+        <Table<Config>
+          noun="configs"
+          rows={rows.sort((a, b) => naturalOrder(a.Spec.Name, b.Spec.Name))}
+          keyOf={({ ID }) => ID}
+          columns={[
+            { title: 'Name', value: ({ Spec }) => Spec.Name },
+            timeColumn('Content set', ({ CreatedAt }) => CreatedAt),
+            usersColumn(usersOf),
+            ...actionColumn(buttons),
+          ]}
+        />
+      )}
+    </>
+  );
+}
+
+function ConfigContent({ Name, Data = '' }: Config['Spec']) {
+  const bytes = Uint8Array.from(atob(Data), (letter) => letter.charCodeAt(0));
+  return (
+    <InfoDialog title={`Config ${Name}`}>
+      {bytes.includes(0) ? (
+        <p>The content is not text, and has {formatBytes(bytes.length)}.</p>
+      ) : (
+        <textarea aria-label="Content" readOnly rows={16} value={new TextDecoder().decode(bytes)} />
+      )}
+    </InfoDialog>
   );
 }

@@ -5,6 +5,7 @@ import { NodeActions } from '../actions/node-actions.tsx';
 import { byId, nodes, reservedOn, tasksOn } from '../data/cluster.ts';
 import { nodeHealth } from '../data/health.ts';
 import { labelsText } from '../data/text.ts';
+import { AddNode, NodeButtons } from '../objects/node-dialogs.tsx';
 import { Facts, Heading, Missing, Problem } from '../parts/elements.tsx';
 import { healthColumn, linkColumn, Table } from '../parts/table.tsx';
 import { Meter, resources, UsageCharts, useUsage } from '../parts/usage.tsx';
@@ -30,7 +31,9 @@ export function Nodes() {
   const usage = useUsage();
   return (
     <>
-      <Heading title="Nodes" />
+      <Heading title="Nodes">
+        <AddNode />
+      </Heading>
       <Table<NodeRow>
         noun="nodes"
         rows={nodes.value}
@@ -64,6 +67,7 @@ export function NodeView({ name: id }: { name: string }) {
     <>
       <Heading title={node.Name} health={nodeHealth(node)}>
         <NodeActions node={node} />
+        <NodeButtons node={node} />
       </Heading>
       <Problem text={node.Reason} />
       <Facts of={{ Role, Availability, Address, Engine, ...load, Labels: labelsText(node.Labels) }} />

@@ -1,13 +1,14 @@
 /** The volumes of the cluster, of a node or of a service. */
 import { useEffect, useState } from 'preact/hooks';
 import { type ListedVolume, stateText, userName } from '../../../../proto/api/volumes.ts';
+import { Action } from '../actions/dialog.tsx';
 import { call, useApi } from '../data/api.ts';
-import { byId } from '../data/cluster.ts';
 import { volumeHealth } from '../data/health.ts';
-import { href } from '../data/route.ts';
 import { formatBytes, naturalOrder } from '../data/text.ts';
+import { FindSnapshots } from '../objects/volume-dialogs.tsx';
+import { NodeLink, UserLinks } from '../objects/volume-view.tsx';
 import { Heading, Problem } from '../parts/elements.tsx';
-import { type Column, healthColumn, Table, timeColumn } from '../parts/table.tsx';
+import { type Column, healthColumn, linkColumn, Table, timeColumn } from '../parts/table.tsx';
 
 type Filters = { node?: [string]; service?: [string] };
 
@@ -31,27 +32,18 @@ function useVolumes(filters: Filters) {
 type Row = Omit<ListedVolume, 'Size'> & { Size: number | undefined };
 
 const columns: Column<Row>[] = [
-  { title: 'Volume', value: ({ Name }) => Name },
+  linkColumn('Volume', 'volumes', ({ Name }) => Name),
   healthColumn(({ State }) => volumeHealth(State)),
   {
     title: 'Node',
     value: ({ Node }) => Node,
-    show: ({ Node, NodeID }) =>
-      byId.node.value.has(NodeID) ? <a href={href('nodes', NodeID)}>{Node}</a> : Node,
+    show: ({ Node, NodeID }) => Node && <NodeLink Node={Node} NodeID={NodeID} />,
   },
   { title: 'Size', value: ({ Size }) => Size, show: ({ Size }) => Size !== undefined && formatBytes(Size) },
   {
     title: 'Services',
     value: ({ Users }) => Users.map(userName).join(' '),
-    show: ({ Users }) => (
-      <span class="links">
-        {Users.map((user) => (
-          <a key={user.ServiceID} href={href('services', user.Service)}>
-            {userName(user)}
-          </a>
-        ))}
-      </span>
-    ),
+    show: ({ Users }) => <UserLinks Users={Users} />,
   },
   timeColumn('Last backup', ({ Backup }) => Backup?.LastSuccess?.At),
   { title: 'Reason', value: (row) => (row.State === 'busy' ? stateText(row) : row.Problem?.Message) },
@@ -61,7 +53,9 @@ export function Volumes() {
   const { rows, error } = useVolumes({});
   return (
     <>
-      <Heading title="Volumes" />
+      <Heading title="Volumes">
+        <Action label="Restore a removed volume" opens={() => <FindSnapshots />} />
+      </Heading>
       <Problem text={error} />
       {rows && <Table noun="volumes" rows={rows} keyOf={({ Name }) => Name} columns={columns} />}
     </>

@@ -18,6 +18,7 @@ import { backupCredentials, backupSettings } from '../../../model/volumes/backup
 import { startBackup, volumesSavedWith } from '../../../model/volumes/backup-policy.ts';
 import { refusalOfHost } from '../../../model/volumes/operations.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
+import { actionPlan, requireShownPlan } from '../../http/action-plans.ts';
 import { lookupNode } from '../../http/lookup.ts';
 import {
   commit,
@@ -29,6 +30,7 @@ import {
   scopeOf,
   unrestrictedCluster,
 } from '../../http/request.ts';
+import { volumeRestore } from './intents.ts';
 import { requireSources } from './moves.ts';
 import {
   chosenSnapshot,
@@ -40,7 +42,7 @@ import {
   restoreChanges,
   snapshotOfRun,
 } from './restore-plan.ts';
-import { lookupVolume, requireNoOperation, volumeNameOf } from './volume-lookup.ts';
+import { lookupVolume, requireNoOperation, visibleStore, volumeNameOf } from './volume-lookup.ts';
 
 export function volumeBackupRoutes(host: ApiHost): Router {
   const routes = Router();
@@ -60,6 +62,10 @@ export function volumeBackupRoutes(host: ApiHost): Router {
   });
   routes.post('/swarm/volumes/:name/restore', async (request, response) => {
     response.json(await restore(host, request, readRestoreRequest(jsonBody(request))));
+  });
+  routes.post('/swarm/volumes/:name/restore/plan', async (request, response) => {
+    const { intent, start } = await prepareRestore(host, request, readRestoreRequest(jsonBody(request)));
+    response.json(actionPlan(intent(), start));
   });
   return routes;
 }
@@ -101,11 +107,8 @@ async function snapshotsOf(
   return snapshots.filter(({ stack }) => hasStack(scopeOf(request).caller, stack || undefined));
 }
 
-async function restore(
-  host: ApiHost,
-  request: Request,
-  wanted: Required<RestoreVolumeRequest>,
-): Promise<RestoreVolumeResponse> {
+/** Finds the snapshots and the node. `intent` and `start` read the store when they are called. */
+async function prepareRestore(host: ApiHost, request: Request, wanted: Required<RestoreVolumeRequest>) {
   const cluster = await managedCluster(host, request);
   const { store } = cluster;
   const from = volumeNameOf(store, pathOf(request, 'name'));
@@ -134,9 +137,21 @@ async function restore(
     const all = await snapshotsOf(host, request, name, target);
     restored.push({ from: name, to: name, snapshot: snapshotOfRun(name, all, snapshot) });
   }
+  const options = { target, isForced: wanted.Force, newId: idMaker(host) };
+  const start = () => restoreChanges(store, restored, { ...options, now: host.clock.now() });
+  const intent = () => volumeRestore(visibleStore(cluster, request), restored, target);
+  return { cluster, target, snapshot, restored, start, intent };
+}
+
+async function restore(
+  host: ApiHost,
+  request: Request,
+  wanted: Required<RestoreVolumeRequest>,
+): Promise<RestoreVolumeResponse> {
+  const { cluster, target, snapshot, restored, start, intent } = await prepareRestore(host, request, wanted);
   const ID = await retryOnConflict(async () => {
-    const options = { target, isForced: wanted.Force, now: host.clock.now(), newId: idMaker(host) };
-    const { id, changes } = restoreChanges(store, restored, options);
+    requireShownPlan(request, intent);
+    const { id, changes } = start();
     await commit(cluster, changes);
     return id;
   });

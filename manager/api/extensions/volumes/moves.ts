@@ -1,6 +1,7 @@
 /** Starts moves of volumes, and cancels operations. The leader runs them; clients poll the volume. */
-import { Router } from 'express';
+import { type Request, Router } from 'express';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
+import type { MovePlan } from '../../../../proto/api/volumes.ts';
 import { newId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
@@ -15,9 +16,11 @@ import {
   withOperation,
 } from '../../../model/volumes/operations.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
+import { actionPlan, requireShownPlan } from '../../http/action-plans.ts';
 import { lookupNode } from '../../http/lookup.ts';
 import { commit, jsonBody, managedCluster, pathOf } from '../../http/request.ts';
-import { lookupVolume, requireNoOperation } from './volume-lookup.ts';
+import { volumeMove } from './intents.ts';
+import { lookupVolume, requireNoOperation, visibleStore } from './volume-lookup.ts';
 
 const shownRefusals = 5;
 
@@ -26,7 +29,11 @@ export function moveRoutes(host: ApiHost): Router {
   routes.post('/swarm/volumes/:name/move', async (request, response) => {
     const move = readMoveRequest(jsonBody(request));
     const cluster = await managedCluster(host, request);
-    response.json(await retryOnConflict(() => startMove(host, cluster, pathOf(request, 'name'), move)));
+    response.json(await retryOnConflict(() => startMove(host, cluster, request, move)));
+  });
+  routes.post('/swarm/volumes/:name/move/plan', async (request, response) => {
+    const move = readMoveRequest(jsonBody(request));
+    response.json(planMove(await managedCluster(host, request), request, move));
   });
   routes.post('/swarm/volumes/:name/cancel', async (request, response) => {
     const cluster = await managedCluster(host, request);
@@ -62,13 +69,33 @@ function readMoveRequest(body: unknown): MoveRequest {
   throw new ShoalError('invalid-argument', 'the body must be {"Node": NAME or ID, "Force": true or false}');
 }
 
+function planMove(cluster: ManagedCluster, request: Request, { Node, Force = false }: MoveRequest): MovePlan {
+  const volume = lookupVolume(cluster.store, pathOf(request, 'name'));
+  const volumes = volumesMovedWith(cluster.store, volume);
+  const targets = cluster.volumeTransfers.targets(volumes, Force);
+  const target = Node ? lookupNode(cluster, Node) : targets.find(({ refusal }) => !refusal)?.node;
+  if (target?.ID === volume.NodeID)
+    throw new ShoalError('conflict', `volume ${volume.Spec.Name} is already on node ${nodeName(target)}`);
+  const plan = actionPlan(volumeMove(visibleStore(cluster, request), volumes, target), () => {
+    for (const one of volumes) requireNoOperation(one);
+    requireSources(cluster.store, volumes);
+    chooseTarget(targets, target, volume);
+  });
+  const Targets = targets.map(({ node, refusal }) => ({
+    ID: node.ID,
+    Name: nodeName(node),
+    ...(refusal && { Refusal: refusal }),
+  }));
+  return { ...plan, ...(target && { NodeID: target.ID }), Targets };
+}
+
 async function startMove(
   host: ApiHost,
   cluster: ManagedCluster,
-  name: string,
+  request: Request,
   { Node, Force = false }: MoveRequest,
 ): Promise<StartedOperation> {
-  const volume = lookupVolume(cluster.store, name);
+  const volume = lookupVolume(cluster.store, pathOf(request, 'name'));
   const volumes = volumesMovedWith(cluster.store, volume);
   const Volumes = volumes.map(({ Spec }) => Spec.Name);
   for (const one of volumes) requireNoOperation(one);
@@ -76,6 +103,7 @@ async function startMove(
   if (wanted?.ID === volume.NodeID) return { ID: '', Volumes, Node: nodeName(wanted) };
   requireSources(cluster.store, volumes);
   const target = chooseTarget(cluster.volumeTransfers.targets(volumes, Force), wanted, volume);
+  requireShownPlan(request, () => volumeMove(visibleStore(cluster, request), volumes, target));
   const operation: MoveOperation = {
     ID: newId(host.random),
     Kind: 'move',

@@ -5,6 +5,7 @@
 
 import { Router } from 'express';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
+import type { VolumeRemovalPlan } from '../../../../proto/api/volumes.ts';
 import { type RemoveResponse, userName } from '../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { Volume, VolumeOperation } from '../../../../proto/objects/objects.ts';
@@ -14,11 +15,13 @@ import { type Clock, within } from '../../../../proto/runtime/runtime.ts';
 import type { View } from '../../../model/view.ts';
 import { listedUsers, oldCopiesOf } from '../../../model/volume-descriptions.ts';
 import { nodesWithData, ownerName, reportsVolumes } from '../../../model/volumes/copies.ts';
-import { withOperation } from '../../../model/volumes/operations.ts';
+import { hasData, withOperation } from '../../../model/volumes/operations.ts';
 import { presentUsersOf } from '../../../model/volumes/present-users.ts';
 import { liveTasksOf } from '../../../model/volumes/users.ts';
 import type { ApiHost, ApiStore, ManagedCluster } from '../../api-host.ts';
+import { actionPlan, requireShownPlan } from '../../http/action-plans.ts';
 import { idMaker, managedCluster, pathOf, strictFlag } from '../../http/request.ts';
+import { volumeRemoval } from './intents.ts';
 import { lookupVolume, requireNoOperation, visibleStore } from './volume-lookup.ts';
 
 /** Longer than the default stop grace period, so that `stack rm` can be followed by `volume rm` at once. */
@@ -26,12 +29,27 @@ const stopWaitMs = 20_000;
 const removalWaitMs = 300_000;
 
 export function removalRoutes(host: ApiHost): Router {
-  return Router().delete('/swarm/volumes/:name', async (request, response) => {
+  const routes = Router();
+  routes.post('/swarm/volumes/:name/remove/plan', async (request, response) => {
     const isForced = strictFlag(request, 'force');
     const cluster = await managedCluster(host, request);
-    const { store } = cluster;
-    const unused = () =>
-      requireUnused(store, visibleStore(cluster, request), lookupVolume(store, pathOf(request, 'name')));
+    const [store, visible] = [cluster.store, visibleStore(cluster, request)];
+    const volume = lookupVolume(store, pathOf(request, 'name'));
+    const obstacle = obstacleOf(store, volume);
+    const plan = actionPlan(volumeRemoval(visible, volume, obstacle), () =>
+      requireOwner(store, requireUnused(store, visible, volume), isForced),
+    );
+    response.json({ ...plan, DeletesData: hasData(volume) && !obstacle } satisfies VolumeRemovalPlan);
+  });
+  routes.delete('/swarm/volumes/:name', async (request, response) => {
+    const isForced = strictFlag(request, 'force');
+    const cluster = await managedCluster(host, request);
+    const [store, visible] = [cluster.store, visibleStore(cluster, request)];
+    const unused = () => {
+      const found = lookupVolume(store, pathOf(request, 'name'));
+      requireShownPlan(request, () => volumeRemoval(visible, found, obstacleOf(store, found)));
+      return requireUnused(store, visible, found);
+    };
     const volume = unused();
     // Tasks on a node that is down never end.
     const isSettled = () =>
@@ -39,6 +57,7 @@ export function removalRoutes(host: ApiHost): Router {
     if (!isSlotPin(volume.Spec.Name)) await until(store, host.clock, stopWaitMs, isSettled);
     response.json(await retryOnConflict(() => remove(host, cluster, unused(), isForced)));
   });
+  return routes;
 }
 
 /** Throws 'in-use' or 'conflict'. The message names only the services in `visible`. */
@@ -64,6 +83,16 @@ function obstacleOf(view: View, { NodeID }: Volume): string | undefined {
   return reportsVolumes(node) ? undefined : 'is a stock engine or runs an older shoald';
 }
 
+/** Throws when the owner can't remove the data, unless the removal is forced. Then it returns the reason. */
+function requireOwner(view: View, volume: Volume, isForced: boolean): string | undefined {
+  const obstacle = hasData(volume) ? obstacleOf(view, volume) : undefined;
+  if (!obstacle || isForced) return obstacle;
+  throw new ShoalError(
+    'failed-precondition',
+    `the data of volume ${volume.Spec.Name} can't be removed, because its node ${ownerName(view, volume)} ${obstacle}. With --force, the cluster forgets the volume and the data stays there`,
+  );
+}
+
 async function remove(
   host: ApiHost,
   cluster: ManagedCluster,
@@ -72,13 +101,7 @@ async function remove(
 ): Promise<RemoveResponse> {
   const { store } = cluster;
   const [name, owner] = [volume.Spec.Name, ownerName(store, volume)];
-  const obstacle = isSlotPin(name) ? undefined : obstacleOf(store, volume);
-  if (obstacle && !isForced) {
-    throw new ShoalError(
-      'failed-precondition',
-      `the data of volume ${name} can't be removed, because its node ${owner} ${obstacle}. With --force, the cluster forgets the volume and the data stays there`,
-    );
-  }
+  const obstacle = requireOwner(store, volume, isForced);
   if (obstacle || isSlotPin(name)) {
     // The update is refused when the record has changed since it was checked.
     await cluster.propose([

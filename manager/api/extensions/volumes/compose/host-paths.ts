@@ -1,18 +1,18 @@
 /** POST /swarm/volumes/host-paths: asks all nodes what they have of a compose project's data. It changes nothing. */
 import { Router } from 'express';
-import type { Caller } from '../../../../proto/objects/access.ts';
-import type { ClusterNode } from '../../../../proto/objects/objects.ts';
-import { messageOf, ShoalError } from '../../../../proto/runtime/errors.ts';
+import type { Caller } from '../../../../../proto/objects/access.ts';
+import type { ClusterNode } from '../../../../../proto/objects/objects.ts';
+import { messageOf, ShoalError } from '../../../../../proto/runtime/errors.ts';
 import {
   type HostPathsRequest,
   type HostReport,
   maxHostPaths,
   type NodeReport,
-} from '../../../../proto/volumes/host-paths.ts';
-import { reportsVolumes } from '../../../model/volumes/copies.ts';
-import type { ApiHost, ManagedCluster } from '../../api-host.ts';
-import { jsonBody, managedCluster, scopeOf } from '../../http/request.ts';
-import { visibleStore } from './volume-lookup.ts';
+} from '../../../../../proto/volumes/host-paths.ts';
+import { reportsVolumes } from '../../../../model/volumes/copies.ts';
+import type { ApiHost, ManagedCluster } from '../../../api-host.ts';
+import { jsonBody, managedCluster, scopeOf } from '../../../http/request.ts';
+import { visibleStore } from '../volume-lookup.ts';
 
 const timeoutMs = 10_000;
 

@@ -1,19 +1,19 @@
 /** POST /swarm/volumes/of-images: asks nodes which volumes images declare. It changes nothing in the store. */
 import { type Request, Router } from 'express';
 import { z } from 'zod';
-import { isClusterImage } from '../../../../proto/images/cluster-images.ts';
-import { nodeName } from '../../../../proto/objects/node.ts';
-import { messageOf, ShoalError } from '../../../../proto/runtime/errors.ts';
+import { isClusterImage } from '../../../../../proto/images/cluster-images.ts';
+import { nodeName } from '../../../../../proto/objects/node.ts';
+import { messageOf, ShoalError } from '../../../../../proto/runtime/errors.ts';
 import {
   type ImageAnswer,
   type ImageQuestion,
   maxImageQuestions,
-} from '../../../../proto/volumes/image-volumes.ts';
-import type { View } from '../../../model/view.ts';
-import type { ApiHost, ManagedCluster } from '../../api-host.ts';
-import { jsonBody, managedCluster } from '../../http/request.ts';
+} from '../../../../../proto/volumes/image-volumes.ts';
+import type { View } from '../../../../model/view.ts';
+import type { ApiHost, ManagedCluster } from '../../../api-host.ts';
+import { jsonBody, managedCluster } from '../../../http/request.ts';
+import { visibleStore } from '../volume-lookup.ts';
 import { credentialsFor, nodesToAsk } from './image-nodes.ts';
-import { visibleStore } from './volume-lookup.ts';
 
 const lookTimeoutMs = 5_000;
 const pullTimeoutMs = 15 * 60_000;

@@ -1,12 +1,12 @@
 /** Chooses the nodes that are asked about an image before its service is deployed, and the credentials for a pull. Pure. */
-import { hashOf } from '../../../../proto/compose/project/project.ts';
-import { registryOf } from '../../../../proto/images/references.ts';
-import type { ClusterNode } from '../../../../proto/objects/objects.ts';
-import { matchesConstraints, parseConstraints } from '../../../../proto/options/placement-constraint.ts';
-import { isPlatform } from '../../../../proto/options/platforms.ts';
-import type { ImageQuestion } from '../../../../proto/volumes/image-volumes.ts';
-import type { View } from '../../../model/view.ts';
-import { reportsVolumes } from '../../../model/volumes/copies.ts';
+import { hashOf } from '../../../../../proto/compose/project/project.ts';
+import { registryOf } from '../../../../../proto/images/references.ts';
+import type { ClusterNode } from '../../../../../proto/objects/objects.ts';
+import { matchesConstraints, parseConstraints } from '../../../../../proto/options/placement-constraint.ts';
+import { isPlatform } from '../../../../../proto/options/platforms.ts';
+import type { ImageQuestion } from '../../../../../proto/volumes/image-volumes.ts';
+import type { View } from '../../../../model/view.ts';
+import { reportsVolumes } from '../../../../model/volumes/copies.ts';
 
 const maxNodes = 16;
 

@@ -1,0 +1,128 @@
+/** Creates secrets, configs and networks. */
+import { useState } from 'preact/hooks';
+import { stackLabel } from '../../../../proto/objects/objects.ts';
+import { Dialog } from '../actions/dialog.tsx';
+import { call } from '../data/api.ts';
+import { user } from '../data/cluster.ts';
+import { formatBytes } from '../data/text.ts';
+import { Checkbox, Field, TextArea } from '../parts/elements.tsx';
+import { checkLabels, flagIf, parseLabels, repeated } from './form-text.ts';
+import { Choice, OptionalField } from './forms.tsx';
+
+/** Above the managers' limits, which they report themselves. The page would freeze on a file of gigabytes. */
+const maxFileBytes = 2 * 2 ** 20;
+
+/** The fields for name and labels. A user who is limited to stacks can only create objects in one of them. */
+function useNaming() {
+  const stacks = user.value?.Stacks ?? [];
+  const [stack, setStack] = useState(stacks[0]);
+  const [typed, setTyped] = useState('');
+  const [text, setText] = useState('');
+  const prefix = stack && !typed.trim().startsWith(`${stack}_`) ? `${stack}_` : '';
+  const name = prefix + typed.trim();
+  const labels = parseLabels(text);
+  if (stack) labels.set(stackLabel, stack);
+  return {
+    name,
+    flags: repeated(
+      '--label',
+      [...labels].map((label) => label.join('=')),
+    ),
+    spec() {
+      checkLabels(labels);
+      return { Name: name, Labels: Object.fromEntries(labels) };
+    },
+    nameFields: (
+      <div class="fields">
+        {stack && (
+          <Choice label="Stack" value={stack} onInput={setStack} of={stacks.map((one) => [one, one])} />
+        )}
+        <Field label="Name" value={typed} onInput={setTyped} />
+      </div>
+    ),
+    labelField: <TextArea label="Labels (KEY=VALUE on each line)" rows={2} value={text} onInput={setText} />,
+  };
+}
+
+export function CreateData({ kind, onCreated }: { kind: 'secret' | 'config'; onCreated?: () => void }) {
+  const { name, flags, spec, nameFields, labelField } = useNaming();
+  const [text, setText] = useState('');
+  const [file, setFile] = useState<File>();
+  const noun = kind === 'secret' ? 'Value' : 'Content';
+  const run = async () => {
+    if (!file === !text) throw new Error(`Either enter the ${noun.toLowerCase()} or choose a file.`);
+    if (file && file.size > maxFileBytes)
+      throw new Error(`${file.name} has ${formatBytes(file.size)}, which is too large for a ${kind}.`);
+    const bytes = new Uint8Array(await (file ?? new Blob([text])).arrayBuffer());
+    const Data = btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
+    await call('POST', `/${kind}s/create`, { ...spec(), Data });
+    onCreated?.();
+    return `The ${kind} ${name} was created.`;
+  };
+  return (
+    <Dialog
+      title={`Create a ${kind}`}
+      verb="Create"
+      command={[kind, 'create', ...flags, name || 'NAME', file?.name ?? '-']}
+      run={run}
+    >
+      {nameFields}
+      <TextArea label={noun} rows={kind === 'secret' ? 3 : 8} value={text} onInput={setText} />
+      <label>
+        Or a file
+        <input type="file" onChange={(event) => setFile(event.currentTarget.files?.[0])} />
+      </label>
+      {labelField}
+      {kind === 'secret' && (
+        <p>The value is never shown again. Only tasks that use the secret can read it.</p>
+      )}
+    </Dialog>
+  );
+}
+
+export function CreateNetwork() {
+  const { name, flags, spec, nameFields, labelField } = useNaming();
+  const [typedSubnet, setSubnet] = useState('');
+  const [Attachable, setAttachable] = useState(false);
+  const [Internal, setInternal] = useState(false);
+  const [isEncrypted, setEncrypted] = useState(false);
+  const Subnet = typedSubnet.trim();
+  const run = async () => {
+    const { Warning } = await call<{ Warning: string }>('POST', '/networks/create', {
+      ...spec(),
+      Driver: 'overlay',
+      Attachable,
+      Internal,
+      ...(Subnet && { IPAM: { Config: [{ Subnet }] } }),
+      ...(isEncrypted && { Options: { encrypted: '' } }),
+    });
+    return `The network ${name} was created. ${Warning}`;
+  };
+  const options = [
+    ...flagIf(Subnet !== '', '--subnet', Subnet),
+    ...flagIf(Attachable, '--attachable'),
+    ...flagIf(Internal, '--internal'),
+    ...flagIf(isEncrypted, '--opt', 'encrypted'),
+  ];
+  return (
+    <Dialog
+      title="Create a network"
+      verb="Create"
+      command={['network', 'create', '--driver', 'overlay', ...options, ...flags, name || 'NAME']}
+      run={run}
+    >
+      {nameFields}
+      <OptionalField label="Subnet" hint="chosen by the cluster" value={typedSubnet} onInput={setSubnet} />
+      <div>
+        <Checkbox
+          label="Attachable: containers outside of services can join"
+          value={Attachable}
+          onInput={setAttachable}
+        />
+        <Checkbox label="Internal: no access to other networks" value={Internal} onInput={setInternal} />
+        <Checkbox label="Encrypted between nodes" value={isEncrypted} onInput={setEncrypted} />
+      </div>
+      {labelField}
+    </Dialog>
+  );
+}

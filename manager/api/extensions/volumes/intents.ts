@@ -1,0 +1,100 @@
+/** Describes what the removal, the move and the restore of a volume do. `view` has only what the caller may see. */
+import { userName } from '../../../../proto/api/volumes.ts';
+import { type Snapshot, shortId } from '../../../../proto/backup/snapshot-tags.ts';
+import { nodeName } from '../../../../proto/objects/node.ts';
+import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
+import { dumpFile } from '../../../../proto/volumes/backup-requests.ts';
+import type { View } from '../../../model/view.ts';
+import { volumeNamed } from '../../../model/volumes/claims.ts';
+import { copyOn, mayHoldData, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
+import { hasData } from '../../../model/volumes/operations.ts';
+import { about, type Intent } from '../../http/action-plans.ts';
+import { listedUsers, oldCopiesOf } from './volume-responses.ts';
+
+function identityOf(volume: Volume | undefined) {
+  return [volume?.ID, volume?.Generation, volume?.NodeID];
+}
+
+function userNames(view: View, names: readonly string[]): string[] {
+  return names.flatMap((name) => listedUsers(view, name).map(userName));
+}
+
+/** `obstacle`: why the owner can't delete the data. */
+export function volumeRemoval(view: View, volume: Volume, obstacle: string | undefined): Intent {
+  const [name, owner] = [volume.Spec.Name, ownerName(view, volume)];
+  const identity = identityOf(volume);
+  if (!hasData(volume))
+    return {
+      identity,
+      effects: [`${name} no longer pins its replica to node ${owner}. No data is deleted.`],
+    };
+  const effects = [
+    obstacle
+      ? `The cluster forgets volume ${name}. Its data stays on node ${owner}, which ${obstacle}.`
+      : `The data of volume ${name} on node ${owner} is deleted. This can’t be undone.`,
+    ...about(
+      nodesWithData(view, name)
+        .filter(({ ID }) => ID !== volume.NodeID)
+        .map(nodeName),
+      (list) =>
+        `The copies on these nodes stay, and a service that mounts this name later may use them: ${list}.`,
+    ),
+    ...about(
+      oldCopiesOf(view, name).map(({ Name, Node }) => `${Name} on ${Node}`),
+      (list) => `These old copies stay until they are a week old: ${list}.`,
+    ),
+  ];
+  return { identity, effects };
+}
+
+export function volumeMove(view: View, volumes: readonly Volume[], target: ClusterNode | undefined): Intent {
+  const identity = [volumes.map(identityOf), target?.ID];
+  if (!target) return { identity, effects: [] };
+  const [from, to] = [ownerName(view, volumes[0]!), nodeName(target)];
+  const names = volumes.map(({ Spec }) => Spec.Name);
+  const withData = volumes.filter(hasData).map(({ Spec }) => Spec.Name);
+  const effects = [
+    ...about(names, (list) => `Moves ${list} from node ${from} to node ${to}.`),
+    ...about(
+      userNames(view, names),
+      (list) => `These services stop while the copy is verified, and then start on ${to}: ${list}.`,
+    ),
+    ...about(
+      withData.filter((name) => mayHoldData(copyOn(target, name))),
+      (list) => `Node ${to} already has data named ${list}, which it keeps as an old copy for a week.`,
+    ),
+    ...(withData.length > 0 ? [`Node ${from} keeps the data as an old copy for a week.`] : []),
+  ];
+  return { identity, effects };
+}
+
+export function volumeRestore(
+  view: View,
+  restored: readonly { from: string; to: string; snapshot: Snapshot }[],
+  target: ClusterNode,
+): Intent {
+  const names = restored.map(({ to }) => to);
+  const node = nodeName(target);
+  const effects = [
+    ...restored.map(({ to, snapshot }) => {
+      const recorded = volumeNamed(view, to);
+      const data = `${snapshot.mode === 'dump' ? `the file "${dumpFile}" from ` : ''}snapshot ${shortId(snapshot.id)}`;
+      if (!recorded && nodesWithData(view, to).length === 0)
+        return `Creates volume ${to} on node ${node} with ${data}.`;
+      const move =
+        recorded && recorded.NodeID !== target.ID
+          ? ` The volume leaves node ${ownerName(view, recorded)}.`
+          : '';
+      return `Replaces the data of volume ${to} with ${data}, on node ${node}.${move} Later changes remain only in an old copy, for a week.`;
+    }),
+    ...about(
+      userNames(view, names),
+      (list) => `These services stop after the download, and start with the restored data: ${list}.`,
+    ),
+    ...about(
+      restored[0]!.snapshot.together.filter((name) => !restored.some(({ from }) => from === name)),
+      (list) => `Saved at the same time, but not restored: ${list}.`,
+    ),
+  ];
+  return { identity: [names.map((name) => identityOf(volumeNamed(view, name))), target.ID], effects };
+}
