@@ -10,9 +10,11 @@ import { Action } from '../actions/dialog.tsx';
 import { call, open, repeat } from '../data/api.ts';
 import { byId, mayDeploy, user } from '../data/cluster.ts';
 import { volumeHealth } from '../data/health.ts';
+import { problems } from '../data/problems.ts';
 import { href } from '../data/route.ts';
 import { formatBytes } from '../data/text.ts';
 import { Facts, Heading, Problem, Time } from '../parts/elements.tsx';
+import { ProblemList } from '../parts/problem-list.tsx';
 import { Table, timeColumn } from '../parts/table.tsx';
 import { actionColumn } from './forms.tsx';
 import { useLoaded } from './loading.ts';
@@ -78,6 +80,8 @@ function Details({ volume, mayChange }: { volume: InspectedVolume; mayChange: bo
     call<InspectedVolume>('GET', `${volumePath(Name)}?size=true`),
   ).value?.Size;
   const lastBackup = Backup?.LastSuccess ? <Time at={Backup.LastSuccess.At} /> : 'never';
+  const listed =
+    problems.value?.filter((one) => one.Object.Type === 'volume' && one.Object.Name === Name) ?? [];
   const sizeText = size !== undefined && formatBytes(size);
   const copies = [
     ...volume.Copies.filter(({ Status }) => Status !== 'current').map(
@@ -107,7 +111,10 @@ function Details({ volume, mayChange }: { volume: InspectedVolume; mayChange: bo
           </Remove>
         )}
       </Heading>
-      <Problem text={problem && [problem.Message, ...problem.Remedies].join('\n')} />
+      <ProblemList problems={listed} />
+      {!listed.some(({ Kind }) => Kind === 'volume') && (
+        <Problem text={problem && [problem.Message, ...problem.Remedies].join('\n')} />
+      )}
       {Operation && <Progress name={Name} operation={Operation} mayChange={mayChange} />}
       {!Operation && Outcome && (
         <p class={`note ${Outcome.Error ? 'bad' : 'good'}`} role="status">

@@ -3,10 +3,12 @@
 import type { NodeRow, Usage } from '../../../../proto/api/overview.ts';
 import { NodeActions } from '../actions/node-actions.tsx';
 import { byId, nodes, reservedOn, tasksOn } from '../data/cluster.ts';
-import { nodeHealth } from '../data/health.ts';
+import { mainProblem, nodeHealth } from '../data/health.ts';
+import { problemsOf } from '../data/problems.ts';
 import { labelsText } from '../data/text.ts';
 import { AddNode, NodeButtons } from '../objects/node-dialogs.tsx';
-import { Facts, Heading, Missing, Problem } from '../parts/elements.tsx';
+import { Facts, Heading, Missing, Problem, readable } from '../parts/elements.tsx';
+import { ProblemList } from '../parts/problem-list.tsx';
 import { healthColumn, linkColumn, Table } from '../parts/table.tsx';
 import { Meter, resources, UsageCharts, useUsage } from '../parts/usage.tsx';
 import { TaskTable } from './tasks.tsx';
@@ -50,7 +52,7 @@ export function Nodes() {
           { title: 'Address', value: ({ Address }) => Address },
           { title: 'Tasks', value: (node) => tasksOn(node).length },
           ...loadColumns(usage.value),
-          { title: 'Reason', value: ({ Reason }) => Reason },
+          { title: 'Reason', value: ({ ID, Reason }) => mainProblem(ID)?.Cause ?? Reason },
         ]}
       />
     </>
@@ -69,7 +71,8 @@ export function NodeView({ name: id }: { name: string }) {
         <NodeActions node={node} />
         <NodeButtons node={node} />
       </Heading>
-      <Problem text={node.Reason} />
+      <ProblemList problems={problemsOf(id)} />
+      {!mainProblem(id) && <Problem text={node.Reason && readable(node.Reason)} />}
       <Facts of={{ Role, Availability, Address, Engine, ...load, Labels: labelsText(node.Labels) }} />
       <TaskTable rows={tasksOn(node)} />
       <VolumesOf node={[id]} />

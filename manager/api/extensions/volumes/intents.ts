@@ -5,11 +5,11 @@ import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
 import { dumpFile } from '../../../../proto/volumes/backup-requests.ts';
 import type { View } from '../../../model/view.ts';
+import { listedUsers, oldCopiesOf } from '../../../model/volume-descriptions.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { copyOn, mayHoldData, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
 import { hasData } from '../../../model/volumes/operations.ts';
 import { about, type Intent } from '../../http/action-plans.ts';
-import { listedUsers, oldCopiesOf } from './volume-responses.ts';
 
 function identityOf(volume: Volume | undefined) {
   return [volume?.ID, volume?.Generation, volume?.NodeID];
