@@ -62,7 +62,7 @@ export interface ManagerOptions extends KeySealerOptions, LeaderSettings {
   readonly authority?: Authority;
   /** Sends requests to webhooks. A manager without it, such as one that verifies a backup, notifies nobody. */
   readonly post?: Post;
-  /** The problems that webhooks are told of. */
+  /** The problems that webhooks are told of; the manager's own list when absent. */
   readonly listProblems?: () => readonly Problem[];
   /** Raft's settings where they are not the defaults; see RaftNodeOptions. */
   readonly tuning?: {

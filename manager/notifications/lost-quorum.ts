@@ -1,6 +1,7 @@
 /** Describes what a manager without a leader knows: whom it can't reach, but not how those managers are. Pure. */
 import type { Problem } from '../../proto/api/problems.ts';
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
+import { problemOf } from '../../proto/problems/problem.ts';
 import type { View } from '../model/view.ts';
 
 /** The part of Raft's status that says whether this manager is in a quorum. */
@@ -19,33 +20,27 @@ export function hostnameOf(view: View, nodeId: string): string {
   return view.get('node', asId<NodeId>(nodeId))?.Description.Hostname || nodeId;
 }
 
-export function lostQuorum(view: View, self: NodeId, { members }: QuorumStatus, Since: string): Problem {
+export function lostQuorum(view: View, self: NodeId, { members }: QuorumStatus, sinceMs: number): Problem {
   const voters = members.filter(({ isLearner }) => !isLearner);
   const missing = voters.filter(({ isActive }) => !isActive);
   const names = missing.map(({ nodeId, address }) => `${hostnameOf(view, nodeId)} (${address})`).join(', ');
   const reached = voters.length - missing.length;
   const needed = Math.floor(voters.length / 2) + 1;
   const Name = hostnameOf(view, self);
-  const common = {
-    ID: `no-quorum/${self}`,
-    Kind: 'no-quorum',
-    Object: { Type: 'node', ID: self, Name },
-    Since,
-  } as const;
+  const problem = (Cause: string, Remedies: string[]) =>
+    problemOf({ Type: 'node', ID: self, Name }, 'no-quorum', { Cause, Remedies, sinceMs });
   if (reached >= needed) {
-    return {
-      ...common,
-      Cause: `this manager knows no leader, although it reaches ${reached} of ${voters.length} managers${names && ` (not ${names})`}`,
-      Remedies: ['run "shoal info" and "journalctl -u shoald" on each manager'],
-    };
+    return problem(
+      `this manager knows no leader, although it reaches ${reached} of ${voters.length} managers${names && ` (not ${names})`}`,
+      ['run "shoal info" and "journalctl -u shoald" on each manager'],
+    );
   }
   const unlock = view.cluster()?.Private.UnlockKey ? ', and run "shoal swarm unlock"' : '';
-  return {
-    ...common,
-    Cause: `this manager has no quorum: it can't reach ${names}, and ${needed} of ${voters.length} managers are needed. Unless the others have a quorum without it, the cluster accepts no changes and replaces no tasks`,
-    Remedies: [
+  return problem(
+    `this manager has no quorum: it can't reach ${names}, and ${needed} of ${voters.length} managers are needed. Unless the others have a quorum without it, the cluster accepts no changes and replaces no tasks`,
+    [
       `run "shoal info" on the managers that it can't reach. If they answer, repair their connection to ${Name}; otherwise start shoald there${unlock}`,
       `only if they are permanently lost, run "shoal swarm init --force-new-cluster" on ${Name}`,
     ],
-  };
+  );
 }

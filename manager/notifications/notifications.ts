@@ -43,7 +43,7 @@ export class Notifier {
   #timer: Timer | undefined;
   #ofLeader: { readonly leader: object; readonly announcer: Announcer } | undefined;
   #ofQuorum: Announcer | undefined;
-  #leaderlessSince: string | undefined;
+  #leaderlessSince: number | undefined;
 
   constructor(options: NotifierOptions) {
     this.#options = options;
@@ -119,7 +119,7 @@ export class Notifier {
     const { store, nodeId, raftStatus, clock } = this.#options;
     const status = raftStatus();
     if (status.leader || status.role === 'removed') this.#leaderlessSince = undefined;
-    else this.#leaderlessSince ??= new Date(clock.now()).toISOString();
+    else this.#leaderlessSince ??= clock.now();
     const problems = this.#leaderlessSince ? [lostQuorum(store, nodeId, status, this.#leaderlessSince)] : [];
     this.#ofQuorum?.update(store.list('webhook'), problems);
   }

@@ -1,10 +1,13 @@
 /** Notifications of real managers in virtual time. The test sets the list of problems and the webhooks' answers. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { createServiceChanges } from '../../../manager/model/services/service-changes.ts';
 import type { Post } from '../../../manager/notifications/http-post.ts';
 import type { Notification } from '../../../proto/api/notifications.ts';
 import type { Problem } from '../../../proto/api/problems.ts';
+import { newId } from '../../../proto/objects/ids.ts';
 import { type GroupSeat, ManagerGroup } from '../manager-group.ts';
+import { makeSpec } from '../orchestrator/world/objects.ts';
 import { testProblem, testWebhook } from './examples.ts';
 
 describe('notifications: managers', function () {
@@ -70,6 +73,22 @@ describe('notifications: managers', function () {
     problems = [];
     await pass(20);
     assert.deepEqual([news(), stored('ops').Announced], [['-web'], []]);
+  });
+
+  it("reports the manager's own list unless it is given another", async () => {
+    group.options = { post };
+    await form(1, 'ops');
+    const { changes } = createServiceChanges(makeSpec({ Name: 'web' }), group.clock.now(), () =>
+      newId(group.random),
+    );
+    await group.wait(group.leader().propose(changes));
+    await pass(90);
+    const listed = group.leader().problems.list();
+    assert.ok(listed.some(({ Object: { Name } }) => Name === 'web'));
+    assert.deepEqual(
+      sent.flatMap(({ Began }) => Began.map(({ ID }) => ID)).sort(),
+      listed.map(({ ID }) => ID).sort(),
+    );
   });
 
   it('reads the list only while there are webhooks', async () => {
@@ -222,7 +241,7 @@ describe('notifications: managers', function () {
       Remedies.join(),
       /shoal info.*only if they are permanently lost.*--force-new-cluster" on node3/,
     );
-    assert.deepEqual(news(), ['+no-quorum/node3']);
+    assert.deepEqual(news(), ['+node/node3/no-quorum']);
     group.kill(third);
     await resume(third);
     await pass(70);
@@ -230,7 +249,7 @@ describe('notifications: managers', function () {
     group.kill(third);
     for (const seat of [first, second, third]) await resume(seat);
     await pass(70);
-    assert.deepEqual(news(), ['-no-quorum/node3']);
+    assert.deepEqual(news(), ['-node/node3/no-quorum']);
     assert.ok(stored('ops').LastSuccess);
   });
 
@@ -242,9 +261,9 @@ describe('notifications: managers', function () {
     const own = sent.filter(({ Manager }) => Manager === 'node1').flatMap(({ Began }) => Began);
     assert.equal(own.length, 1);
     assert.match(own[0]!.Cause, /^this manager has no quorum.*Unless the others have a quorum without it/);
-    assert.deepEqual(news().sort(), ['+no-quorum/node1', '+web']);
+    assert.deepEqual(news().sort(), ['+node/node1/no-quorum', '+web']);
     group.cut.clear();
     await pass(25);
-    assert.deepEqual(news(), ['-no-quorum/node1']);
+    assert.deepEqual(news(), ['-node/node1/no-quorum']);
   });
 });
