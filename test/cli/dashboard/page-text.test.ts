@@ -72,17 +72,19 @@ describe('dashboard: texts of the page', () => {
   });
 
   it('finds the command in a remedy', () => {
-    for (const [remedy, words, command] of [
-      ['shoal service why web', '', 'shoal service why web'],
-      ['on h1: systemctl start shoald', 'on h1:', 'systemctl start shoald'],
+    for (const [remedy, ...parts] of [
+      ['shoal service why web', '', 'shoal service why web', ''],
+      ['on h1: systemctl start shoald', 'on h1:', 'systemctl start shoald', ''],
       [
         'on h1: apt-get install docker-ce (or docker.io)',
-        'on h1: (or docker.io)',
+        'on h1:',
         'apt-get install docker-ce',
+        '(or docker.io)',
       ],
-      ['if it is running: check its clock', 'if it is running: check its clock', ''],
+      ['timedatectl set-ntp true, on both hosts', '', 'timedatectl set-ntp true', 'on both hosts'],
+      ['if it is running: check its clock', 'if it is running: check its clock', '', ''],
     ])
-      assert.deepEqual(splitRemedy(remedy!), { words, command });
+      assert.deepEqual(splitRemedy(remedy!), parts);
   });
 
   it('reads logs with and without frames, wherever the chunks end', () => {

@@ -2,9 +2,10 @@
 
 import assert from 'node:assert/strict';
 import type { Browser, Page } from 'playwright-core';
+import { newId, type TaskId } from '../../../proto/objects/ids.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
 import { TestVolumes } from '../../manager/api/extensions/volumes/test-volumes.ts';
-import { type TestApi, testTask } from '../../manager/api/host.ts';
+import { type TestApi, testNode, testTask } from '../../manager/api/host.ts';
 import {
   browserMissing,
   checkView,
@@ -72,7 +73,7 @@ describe('dashboard: the page', function () {
     markDown(api.host, api.host.store.list('node')[57]!);
     await page.getByLabel('worker-57: down').waitFor();
     await page.getByText('1,990 of 2,000').waitFor();
-    await page.getByRole('listitem').getByText('waiting for node worker-57').first().waitFor();
+    await page.getByRole('listitem').getByText('it is down: heartbeat failure').waitFor();
     await checkView(page, 'many-nodes');
     await page.getByRole('searchbox').fill('down');
     assert.equal(await page.getByRole('article').getAttribute('aria-label'), 'worker-57');
@@ -285,7 +286,7 @@ configs: {site: {content: old}}`;
         { NetworkID: host.store.find('network', 'name', 'wiki_default')[0]!.ID, Addresses: ['10.57.0.9/24'] },
       ],
     });
-    const at = host.clock.now();
+    const at = host.clock.now() - 4_000_000;
     const run = {
       ScheduledAt: at,
       StartedAt: at,
@@ -317,6 +318,56 @@ configs: {site: {content: old}}`;
       0,
     );
     await checkView(page, 'services');
+  });
+
+  it('shows the problems with their remedies, and calls a crash loop a crash loop', async () => {
+    const { host } = api;
+    const nodes = (['reachable', 'unreachable'] as const).map((Reachability, at) => ({
+      ...testNode(newId(host.random), `m${at + 2}`, 'manager'),
+      ManagerStatus: { Reachability, Addr: `10.0.0.${at + 2}:2377` },
+    }));
+    host.apply(nodes.map((object) => ({ op: 'create', kind: 'node', object })));
+    await api.post('/services/create', {
+      Name: 'crashing',
+      TaskTemplate: { ContainerSpec: { Image: 'db' } },
+    });
+    const at = host.clock.now() - 180_000;
+    const Last = { ID: newId<TaskId>(host.random), State: 'failed', RanMs: 2_000, Text: 'exit 3' } as const;
+    const task = testTask(host, serviceNamed('crashing').ID, {
+      Slot: 1,
+      DesiredState: 'ready',
+      Status: { Timestamp: new Date(at).toISOString(), State: 'ready', Message: 'prepared' },
+      Private: { StartAt: at + 900_000, Failures: { Count: 4, Since: at, DownSince: at, Last } },
+    });
+    host.apply([{ op: 'create', kind: 'task', object: task }]);
+    await show(page, '');
+    const items = page.getByRole('region', { name: 'Problems' }).getByRole('listitem');
+    await items.first().getByText('the next lost manager ends the quorum').waitFor();
+    await items.first().getByRole('figure').getByText('systemctl start shoald', { exact: true }).waitFor();
+    const loop = items.filter({ hasText: 'service crashing' });
+    const more = page.getByRole('button', { name: /^Show \d+ more$/ });
+    await more.waitFor();
+    assert.equal(await items.count(), 4);
+    await checkView(page, 'problems');
+    await more.click();
+    await loop.getByText('began 3 min ago').waitFor();
+    await items.getByText('waiting for node worker-57').nth(4).waitFor();
+    assert.equal(
+      await loop.getByRole('link', { name: 'Logs' }).getAttribute('href'),
+      `#/tasks/${Last.ID}/logs`,
+    );
+    await loop.getByRole('link', { name: 'service crashing' }).click();
+    await page.getByRole('status').getByText('crash loop').waitFor();
+    await rowWith(page, 'crashing.1', 'crash loop', / \d\d:\d\d:\d\d/);
+    assert.equal(await items.count(), 1);
+    await checkView(page, 'crash-loop');
+    await page.setViewportSize({ width: 375, height: 1400 });
+    await checkView(page, 'phone-service');
+    await page.setViewportSize({ width: 1366, height: 800 });
+    host.become({ kind: 'pending' });
+    await alert('open the dashboard of another one');
+    host.becomeManager();
+    await page.getByRole('alert').waitFor({ state: 'detached' });
   });
 
   it('lists volumes, also on the pages of their services and nodes, and warns before a drain', async () => {

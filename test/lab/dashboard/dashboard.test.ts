@@ -242,7 +242,7 @@ describe('lab: the dashboard', () => {
       .getByRole('img', { name: /^Memory: last [\d.]+ [KM]iB/ })
       .locator('canvas')
       .waitFor();
-    await page.getByLabel('Needs attention').locator('li:only-child', { hasText: 'shop_search' }).waitFor();
+    await page.getByLabel('Problems').locator('li', { hasText: 'shop_search' }).waitFor();
     await checkView(page, 'overview');
     await page.emulateMedia({ colorScheme: 'dark' });
     await checkView(page);
@@ -281,6 +281,14 @@ describe('lab: the dashboard', () => {
     await page.getByLabel('Deploy what this tag names now').check();
     await confirm(`shoal service update --image ${image}:2 tags_app`);
     assert.equal(await stored(), `${image}:2@${digests[1]}`);
+  });
+
+  it('removes a stack after showing its plan', async () => {
+    await show(page, 'stacks/tags');
+    await press('Remove');
+    await page.getByRole('list', { name: 'Plan' }).getByText('remove network tags_default').waitFor();
+    await confirm('shoal stack rm tags');
+    assert.doesNotMatch(await shoal('stack', 'ls'), /tags/);
   });
 
   it('drains a node and activates it again', async () => {

@@ -32,10 +32,13 @@ const problemWords: Partial<Record<ProblemKind, string>> = {
 };
 
 export function problemHealth({ Kind, IsPlanned }: Problem): Health {
-  return { tone: IsPlanned ? 'busy' : 'bad', word: problemWords[Kind] ?? Kind.replaceAll('-', ' ') };
+  return {
+    tone: IsPlanned || Kind === 'configuration' ? 'busy' : 'bad',
+    word: problemWords[Kind] ?? Kind.replaceAll('-', ' '),
+  };
 }
 
-/** The problem that names an object's state. An update that goes as it should is still called an update. */
+/** An object's most urgent problem that is not planned. An update that goes as it should is still called an update. */
 export function mainProblem(id: string): Problem | undefined {
   return problemsOf(id).find(({ IsPlanned }) => !IsPlanned);
 }
@@ -87,6 +90,8 @@ export function serviceHealth(service: Rows['service']): Health {
   if (Update?.State.endsWith('paused')) return { tone: 'bad', word: 'update paused' };
   if (Update?.State === 'updating') return { tone: 'busy', word: 'updating' };
   if (Update?.State === 'rollback_started') return { tone: 'busy', word: 'rolling back' };
+  const [planned] = problemsOf(service.ID);
+  if (planned) return problemHealth(planned);
   if (Desired === 0) return { tone: 'idle', word: 'stopped' };
   if (Running === 0) return { tone: 'bad', word: 'not running' };
   return Running < Desired ? { tone: 'busy', word: 'degraded' } : stateHealth('running');

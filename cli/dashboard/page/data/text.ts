@@ -81,10 +81,10 @@ export function withLocalTimes(text: string, nowMs: number): string {
 }
 
 const remedyWithCommand =
-  /^(.*?: )??((?:shoal|docker|sudo|systemctl|journalctl|timedatectl|apt-get|modprobe|sysctl|ufw|firewall-cmd)(?: .*?)?)( \(.*\))?$/;
+  /^(.*?: )??((?:shoal|docker|sudo|systemctl|journalctl|timedatectl|apt-get|modprobe|sysctl|ufw|firewall-cmd)(?: .*?)?)(?:(?:[,;.] | (?=\())(.*))?$/;
 
-/** A remedy is a sentence, a command, or both: `on h1: systemctl start shoald`. A remark in brackets can follow. */
-export function splitRemedy(remedy: string): { words: string; command: string } {
-  const [, purpose = '', command, remark = ''] = remedyWithCommand.exec(remedy) ?? [];
-  return command ? { words: `${purpose}${remark.trim()}`.trim(), command } : { words: remedy, command: '' };
+/** A remedy is a sentence, a command, or a command between words: `on h1: systemctl start shoald, then wait`. */
+export function splitRemedy(remedy: string): [before: string, command: string, after: string] {
+  const [, before = '', command, after = ''] = remedyWithCommand.exec(remedy) ?? [];
+  return command ? [before.trim(), command, after] : [remedy, '', ''];
 }

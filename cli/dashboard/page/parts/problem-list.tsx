@@ -2,6 +2,7 @@
 import { useState } from 'preact/hooks';
 import { objectText, type Problem, type ProblemObject } from '../../../../proto/api/problems.ts';
 import { problemHealth } from '../data/health.ts';
+import { byUrgency } from '../data/problems.ts';
 import { href } from '../data/route.ts';
 import { cutOff, formatCount, splitRemedy } from '../data/text.ts';
 import { Badge, CommandLine, readable, Time } from './elements.tsx';
@@ -19,10 +20,7 @@ function linkTo({ Type, ID, Name }: ProblemObject): string | undefined {
 export function ProblemList({ problems }: { problems: readonly Problem[] }) {
   const [most, setMost] = useState(mostAtFirst);
   if (problems.length === 0) return null;
-  const [shown, more] = cutOff(
-    problems.toSorted((a, b) => Number(a.IsPlanned ?? false) - Number(b.IsPlanned ?? false)),
-    most,
-  );
+  const [shown, more] = cutOff(byUrgency(problems), most);
   return (
     <section class="card column" aria-label="Problems">
       <h2>Problems</h2>
@@ -57,10 +55,11 @@ function Item(problem: Problem) {
       </div>
       <p>{readable(Cause)}</p>
       <div class="toolbar">
-        {Remedies.map(splitRemedy).map(({ words, command }) => (
-          <div key={words + command} class="remedy">
-            {words && <small>{readable(words)}</small>}
+        {Remedies.map(splitRemedy).map(([before, command, after]) => (
+          <div key={before + command} class="remedy">
+            {before && <small>{readable(before)}</small>}
             {command && <CommandLine line={command} />}
+            {after && <small>{after}</small>}
           </div>
         ))}
       </div>
