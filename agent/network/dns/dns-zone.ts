@@ -7,7 +7,7 @@
  * records, or that the name is foreign: not one of the cluster. Only names on the client's own networks are answered,
  * except the ingress network: it only carries connections to published ports, and services that share no other network
  * can't see each other's names. As in Docker, the first network that has a name answers for it, and each name can be
- * followed by that of a network.
+ * followed by that of a network. Unlike in Docker, a name that the client's own stack has hides those of other stacks.
  *
  *     web, an alias, app_web          the service's virtual addresses, or its tasks' in dnsrr mode
  *     tasks.web                       the addresses of all its tasks
@@ -62,13 +62,22 @@ export interface LocalContainer {
   readonly names?: readonly string[];
   /** The id of its service, if it is a task with a health check. */
   readonly checkedServiceId?: string;
+  /** Absent outside of stacks. */
+  readonly stack?: string;
 }
 
 /** Each kind of local containers is known, and replaced, separately. */
 export type ContainerKind = 'tasks' | 'others';
 
-/** What one network has of a name; undefined: nothing. */
-type Lookup<T> = (name: string, network: DesiredNetwork) => readonly T[] | undefined;
+/** Where a name is looked up: on one network, among the services with a name there and the stacks that count. */
+interface Place {
+  readonly networkId: string;
+  services(name: string): readonly DesiredService[];
+  includes(stack: string | undefined): boolean;
+}
+
+/** What one place has of a name; undefined: nothing. */
+type Lookup<T> = (name: string, place: Place) => readonly T[] | undefined;
 
 const foreign: Answer = { kind: 'foreign' };
 
@@ -81,6 +90,7 @@ export class DnsZone {
   /** By network id and address. */
   readonly #taskAt = new Multimap<Endpoint>();
   readonly #serviceAt = new Multimap<DesiredService>();
+  readonly #stackOfTask = new WeakMap<Endpoint, string>();
   /** Containers that are no tasks: their addresses by lower-case name, and their names by address. */
   #containers = new Multimap<string>();
   #containerAt = new Multimap<string>();
@@ -138,6 +148,7 @@ export class DnsZone {
       for (const address of virtualAddresses) this.#serviceAt[change](networkId, address, service);
     }
     for (const endpoint of service.endpoints) {
+      if (change === 'add') this.#stackOfTask.set(endpoint, service.stack);
       for (const [networkId, addresses] of Object.entries(endpoint.addresses)) {
         for (const name of lowerCase(endpoint.names ?? [])) this.#tasks[change](networkId, name, endpoint);
         for (const address of addresses) this.#taskAt[change](networkId, address, endpoint);
@@ -156,6 +167,13 @@ export class DnsZone {
     return this.#networks.filter(({ id }) => id === client.networkId || id in (known?.addresses ?? {}));
   }
 
+  /** Empty outside of stacks. A task's container is known before the managers tell of the task. */
+  #stackOf(client: DnsClient): string {
+    const container = this.#containerOf(client);
+    const [task] = this.#taskAt.get(client.networkId, client.address);
+    return (container ? container.stack : task && this.#stackOfTask.get(task)) ?? '';
+  }
+
   /** Where foreign names of `client` are looked up: nowhere when all of its networks are internal. */
   upstreamsOf(client: DnsClient): 'host' | readonly string[] {
     if (this.#networksOf(client).every(({ isInternal }) => isInternal)) return [];
@@ -168,18 +186,67 @@ export class DnsZone {
   /** The answer for `client`. */
   answer({ name: asked, type }: Question, client: DnsClient): Answer {
     const networks = this.#networksOf(client).filter(({ isIngress }) => !isIngress);
+    const stack = this.#stackOf(client);
     const name = asked.toLowerCase().replace(/\.$/, '');
     // An alias may be a public name, whose other records only the upstream servers have.
     if (type === 'other') return foreign;
     if (type === 'PTR') return this.#reverseAnswer(name, networks);
-    if (type === 'SRV') return this.#serviceAnswer(name, networks);
+    if (type === 'SRV') return this.#serviceAnswer(name, networks, stack);
     const container = this.#containerOf(client);
-    const addresses = firstFound(name, networks, (one, { id }) => this.#addressesOf(one, id, container));
+    const addresses = this.#find(name, networks, stack, (one, place) =>
+      this.#addressesOf(one, place, container),
+    );
     if (addresses === undefined) return foreign;
     if (type === 'MX') return { kind: 'none' };
     const wanted = unique(addresses).filter((one) => isIpv6(one) === (type === 'AAAA'));
     if (wanted.length === 0) return { kind: 'none' };
     return { kind: 'records', records: wanted.map((address) => ({ type, address })) };
+  }
+
+  /**
+   * What `networks` have of `name`, else of its front part where the rest names a network. Empty when the name exists
+   * without records; undefined when it doesn't exist.
+   */
+  #find<T>(
+    name: string,
+    networks: readonly DesiredNetwork[],
+    stack: string,
+    lookup: Lookup<T>,
+  ): readonly T[] | undefined {
+    const qualified = splits(name).map(
+      ([front, rest]) => [front, networks.filter((one) => one.name.toLowerCase() === rest)] as const,
+    );
+    let found: readonly T[] | undefined;
+    for (const [one, among] of [[name, networks] as const, ...qualified]) {
+      const search = (includes: Place['includes']) =>
+        firstFound(among, ({ id: networkId }) => {
+          const services = (wanted: string) =>
+            this.#servicesNamed(wanted, networkId, among, stack).filter((service) => includes(service.stack));
+          return lookup(one, { networkId, services, includes });
+        });
+      // Also when the own stack's service has no task, its clients must not reach another stack's.
+      const own = stack === '' ? undefined : search((other) => other === stack);
+      found = own ?? search(() => true) ?? found;
+      if (found?.length) break;
+    }
+    return found;
+  }
+
+  /** The services that `name` means on one of `networks`, for a client of `stack`. */
+  #servicesNamed(
+    name: string,
+    networkId: string,
+    networks: readonly DesiredNetwork[],
+    stack: string,
+  ): readonly DesiredService[] {
+    const here = this.#services.get(networkId, name);
+    if (here.length === 0) return here;
+    const all = networks.flatMap(({ id }) => this.#services.get(id, name));
+    if (stack !== '' && all.some((one) => one.stack === stack))
+      return here.filter((one) => one.stack === stack);
+    // Compose files give every service an alias, which must not take the name of a service outside of their stack.
+    const named = all.find((one) => one.name.toLowerCase() === name);
+    return named ? here.filter((one) => one.stack === '' || one.stack === named.stack) : here;
   }
 
   #reverseAnswer(name: string, networks: readonly DesiredNetwork[]): Answer {
@@ -195,16 +262,20 @@ export class DnsZone {
     return target === undefined ? foreign : { kind: 'records', records: [{ type: 'PTR', target }] };
   }
 
-  #serviceAnswer(name: string, networks: readonly DesiredNetwork[]): Answer {
+  #serviceAnswer(name: string, networks: readonly DesiredNetwork[], stack: string): Answer {
     const [, portName = '', protocol, serviceName = ''] = /^_([^.]+)\._(tcp|udp)\.(.+)$/.exec(name) ?? [];
-    const records = firstFound<NameRecord>(serviceName, networks, (one, { id }) => {
-      const found = this.#services.get(id, one).flatMap((service) => {
+    const records = this.#find<NameRecord>(serviceName, networks, stack, (one, place) => {
+      const found = place.services(one).flatMap((service) => {
         const port = targetPortOf(service, portName, protocol);
         return port === undefined ? [] : [{ service, port }];
       });
       if (found.length === 0) return undefined;
       return found.flatMap(({ service, port }) =>
-        serving(service, id).map((task) => ({ type: 'SRV', target: `${task.name}.${task.taskId}`, port })),
+        serving(service, place.networkId).map((task) => ({
+          type: 'SRV',
+          target: `${task.name}.${task.taskId}`,
+          port,
+        })),
       );
     });
     if (records === undefined) return foreign;
@@ -212,24 +283,26 @@ export class DnsZone {
   }
 
   /** Undefined when the name belongs to nothing on the network. */
-  #addressesOf(name: string, networkId: string, client: LocalContainer | undefined): string[] | undefined {
-    const services = this.#services.get(networkId, name);
+  #addressesOf(name: string, place: Place, client: LocalContainer | undefined): string[] | undefined {
+    const { networkId, includes } = place;
+    const services = place.services(name);
     if (services.length > 0) return services.flatMap((one) => addressesOfService(one, networkId, client));
-    const ofTasks = name.startsWith('tasks.')
-      ? this.#services.get(networkId, name.slice('tasks.'.length))
-      : [];
+    const ofTasks = name.startsWith('tasks.') ? place.services(name.slice('tasks.'.length)) : [];
     if (ofTasks.length > 0) return ofTasks.flatMap((one) => addressesOn(serving(one, networkId), networkId));
     // web.3, web.3.<task id>, web.<host name>: the service's name may hold dots of its own.
     const tasks = splits(name).flatMap(([service, rest]) =>
-      this.#services
-        .get(networkId, service)
-        .flatMap((one) => serving(one, networkId).filter((task) => isNamed(task, rest))),
+      place.services(service).flatMap((one) => serving(one, networkId).filter((task) => isNamed(task, rest))),
     );
-    const byContainerName = this.#tasks.get(networkId, name).filter(({ isDraining }) => !isDraining);
+    const byContainerName = this.#tasks
+      .get(networkId, name)
+      .filter((task) => !task.isDraining && includes(this.#stackOfTask.get(task)));
     const addresses = [
       ...addressesOn([...tasks, ...byContainerName], networkId),
-      ...this.#containers.get(networkId, name),
-      ...this.#local.tasks.get(networkId, `name ${name}`).flatMap((one) => one.addresses[networkId] ?? []),
+      ...(includes(undefined) ? this.#containers.get(networkId, name) : []),
+      ...this.#local.tasks
+        .get(networkId, `name ${name}`)
+        .filter((one) => includes(one.stack))
+        .flatMap((one) => one.addresses[networkId] ?? []),
     ];
     return addresses.length > 0 ? addresses : undefined;
   }
@@ -254,21 +327,14 @@ class Multimap<T> {
   }
 }
 
-/**
- * What the first of `networks` has of `name`, else of its front part where the rest names a network. Empty when the name
- * exists without records; undefined when it doesn't exist.
- */
+/** The first result with records; else an empty one, if there is one. */
 function firstFound<T>(
-  name: string,
   networks: readonly DesiredNetwork[],
-  lookup: Lookup<T>,
+  lookup: (network: DesiredNetwork) => readonly T[] | undefined,
 ): readonly T[] | undefined {
-  const qualified = splits(name).flatMap(([front, rest]) =>
-    networks.filter((one) => one.name.toLowerCase() === rest).map((network) => [front, network] as const),
-  );
   let found: readonly T[] | undefined;
-  for (const [one, network] of [...networks.map((each) => [name, each] as const), ...qualified]) {
-    found = lookup(one, network) ?? found;
+  for (const network of networks) {
+    found = lookup(network) ?? found;
     if (found?.length) break;
   }
   return found;

@@ -5,6 +5,7 @@
  */
 import { isIPv4 } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
+import { stackLabel } from '../../../proto/objects/objects.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import type { AttachedNetwork, OwnResolvConf } from '../../engine/container-spec.ts';
 import type { ContainerState } from '../../engine/engine.ts';
@@ -109,7 +110,9 @@ function localContainerOf(task: WireTask, state: ContainerState | undefined): Lo
   ]);
   // The health check may be the image's, which is known once the container runs.
   const isChecked = (state?.health ?? 'none') !== 'none' || (healthcheck?.test?.[0] ?? 'NONE') !== 'NONE';
+  const stack = task.service_annotations?.labels?.[stackLabel];
   return {
+    ...(stack ? { stack } : {}),
     addresses: Object.fromEntries(addresses),
     nameservers: dns_config?.nameservers ?? [],
     names: state?.network ? [state.name, state.id.slice(0, shortIdLength), state.network.hostname] : [],

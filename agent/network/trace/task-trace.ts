@@ -111,7 +111,10 @@ function resolve(
 ): { step: Step; found: Found[] } {
   const names = new DnsZone();
   names.follow(desired);
-  names.setContainers('tasks', [{ addresses: Object.fromEntries(addresses), nameservers: [] }]);
+  const isSource = (task: Endpoint) =>
+    [...addresses].some(([networkId, list]) => task.addresses[networkId]?.some((one) => list.includes(one)));
+  const stack = desired.services.find(({ endpoints }) => endpoints.some(isSource))?.stack ?? '';
+  names.setContainers('tasks', [{ addresses: Object.fromEntries(addresses), nameservers: [], stack }]);
   const type = wantsIpv6 ? 'AAAA' : 'A';
   const answers = [...addresses].flatMap(([networkId, list]) =>
     list.map((address) => names.answer({ name, type }, { networkId, address })),

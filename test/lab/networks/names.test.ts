@@ -48,16 +48,25 @@ describe('lab: name resolution while an agent is dead', () => {
     await lab?.down();
   });
 
-  async function probeOn(host: LabHost): Promise<string> {
-    const { stdout } = await host.engine('ps', '-q', '--filter', 'label=com.docker.swarm.service.name=probe');
+  async function containerOf(host: LabHost, service: string): Promise<string> {
+    const { stdout } = await host.engine(
+      'ps',
+      '-q',
+      '--filter',
+      `label=com.docker.swarm.service.name=${service}`,
+    );
     return stdout.trim();
   }
 
   /** The addresses that a container on the second host gets for a name; empty when the name does not exist. */
-  async function ask(name: string): Promise<string[]> {
-    const text = await runInContainer(second, await probeOn(second), 'nslookup', '-type=a', `${name}.`).catch(
-      () => '',
-    );
+  async function ask(name: string, host = second, service = 'probe'): Promise<string[]> {
+    const text = await runInContainer(
+      host,
+      await containerOf(host, service),
+      'nslookup',
+      '-type=a',
+      `${name}.`,
+    ).catch(() => '');
     return [
       ...text
         .split('Name:')
@@ -80,6 +89,40 @@ describe('lab: name resolution while an agent is dead', () => {
     assert.deepEqual(await ask('outside.test'), ['192.0.2.80']);
     assert.deepEqual(await ask('nobody.test'), []);
   }
+
+  it('a name on a shared network means the own stack’s service, directly and through the engine’s resolver', async () => {
+    // With `--dns`, a task's queries always pass through the engine's resolver.
+    const services = { app_db: [], blog_db: ['--dns', second.address] };
+    for (const [name, flags] of Object.entries(services)) {
+      await create(
+        first,
+        name,
+        '--label',
+        `com.docker.stack.namespace=${name.split('_')[0]}`,
+        '--network',
+        'name=front,alias=db',
+        '--constraint',
+        'node.hostname==h1',
+        '--stop-grace-period',
+        '0s',
+        ...flags,
+        ...idle,
+      );
+    }
+    await waitFor('both to have the name', 60_000, async () => (await ask('tasks.db')).length === 2);
+    for (const name of Object.keys(services)) {
+      for (const prefix of ['', 'tasks.']) {
+        const own = await ask(`${prefix}${name}`);
+        assert.equal(own.length, 1);
+        await waitFor(
+          `${name} to resolve ${prefix}db`,
+          10_000,
+          async () => `${await ask(`${prefix}db`, first, name)}` === own[0],
+        );
+      }
+    }
+    await first.shoal('service', 'rm', ...Object.keys(services));
+  });
 
   it('a service, a task and an external name are resolved at once after the agent was killed', async () => {
     await allAnswered();

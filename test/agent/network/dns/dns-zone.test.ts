@@ -231,3 +231,77 @@ describe('names of a network', () => {
     );
   });
 });
+
+describe('names on a network that stacks share', () => {
+  // `front` is shared, and answers before `back`, which only the stack blog has.
+  const member = (name: string, number: number, on: string[], more: Partial<DesiredService> = {}) => {
+    const [alias = '', stack = ''] = name.split('_').reverse();
+    const at = (networkId: string, offset: number) =>
+      `10.60.${networkId === front ? 1 : 2}.${number + offset}`;
+    const addresses = Object.fromEntries(on.map((id) => [id, [at(id, 100)]]));
+    return service(name, {
+      stack,
+      networks: on.map((networkId) => ({
+        networkId,
+        virtualAddresses: [at(networkId, 0)],
+        aliases: [alias],
+      })),
+      endpoints: [
+        endpoint(front, '', {
+          taskId: `t${number}`,
+          name: `${name}.1`,
+          slot: number,
+          addresses,
+          names: [`host-${alias}`],
+        }),
+      ],
+      ...more,
+    });
+  };
+  const shared = desired(
+    [network(4097), network(4098)],
+    [
+      member('blog_web', 1, [front, back]),
+      member('blog_db', 2, [back]),
+      member('blog_cache', 3, [front], { endpoints: [] }),
+      member('app_web', 4, [front]),
+      member('app_db', 5, [front]),
+      member('app_cache', 6, [front]),
+      member('app_exporter', 7, [front]),
+      member('app_api', 8, [front]),
+      member('exporter', 9, [front]),
+    ],
+  );
+  const askers = { blog: '10.60.1.101', app: '10.60.1.104', 'no stack': '10.60.1.109' };
+  const table: readonly [asker: keyof typeof askers, name: string, answer: string, type?: QuestionType][] = [
+    ['blog', 'web', '10.60.1.1'],
+    ['app', 'web', '10.60.1.4'],
+    ['no stack', 'web', '10.60.1.1 10.60.1.4'],
+    ['blog', 'db', '10.60.2.2'],
+    ['blog', 'tasks.db', '10.60.2.102'],
+    ['blog', '_80._tcp.db', 'blog_db.1.t2:80', 'SRV'],
+    ['blog', 'host-db', '10.60.2.102'],
+    ['blog', 'db.5', 'foreign'],
+    ['blog', 'tasks.cache', 'none'],
+    ['blog', 'web.network-4097', '10.60.1.1'],
+    ['blog', 'db.network-4097', '10.60.1.5'],
+    ['blog', 'app_db', '10.60.1.5'],
+    ['blog', 'api', '10.60.1.8'],
+    ['blog', 'exporter', '10.60.1.9'],
+    ['no stack', 'tasks.exporter', '10.60.1.109'],
+    ['app', 'exporter', '10.60.1.7'],
+  ];
+  for (const [asker, name, answer, type = 'A'] of table) {
+    it(`answers ${name} for a task of ${asker} with ${answer}`, () => {
+      assert.equal(ask(shared, name, type, { networkId: front, address: askers[asker] }), answer);
+    });
+  }
+
+  it('knows the stack of a task that is not healthy yet, on whichever network it asks', () => {
+    const names = namesOf(shared);
+    const addresses = { [front]: ['10.60.1.50'], [back]: ['10.60.2.50'] };
+    names.setContainers('tasks', [{ addresses, nameservers: [], stack: 'blog' }]);
+    for (const [networkId, [address = '']] of Object.entries(addresses))
+      assert.equal(line(names.answer({ name: 'db', type: 'A' }, { networkId, address })), '10.60.2.2');
+  });
+});
