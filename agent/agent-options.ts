@@ -49,6 +49,8 @@ export interface AgentOptions {
   readonly runDir: string;
   /** Generic resources of the node; they override the engine's own of the same kind. */
   readonly genericResources?: readonly GenericResource[];
+  /** See daemonPortsLabel. */
+  readonly daemonPorts?: readonly number[];
   /** Networks between hosts; absent: none. */
   readonly dataPlane?: {
     readonly kernel: Kernel;

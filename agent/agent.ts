@@ -94,7 +94,7 @@ export class Agent {
       identity,
       tasks: () => worker.tasks(),
       onTasks: (listener) => worker.onTasks(listener),
-      engineDir: () => describer.engine?.disk?.path,
+      engineDirectories: () => describer.engine?.directories,
       endpoints: network.dataPlane,
       volumes,
       onEngineEvent: (listener) => this.#engineListeners.push(listener),
@@ -229,6 +229,12 @@ export class Agent {
   /** Sets the leader's address (host:port), which the manager in this process reports. */
   leaderHint(address: string): void {
     this.#session.leaderHint(address);
+  }
+
+  /** Releases the addresses of removed containers now. Resolves with the ids of the other attachments, if they are known. */
+  async checkAttachments(): Promise<string[] | undefined> {
+    await this.#attachments?.look();
+    return this.#attachments?.requests()?.map(({ id = '' }) => id);
   }
 
   /**

@@ -1,5 +1,6 @@
 /** Describes the node to the managers. In: the agent's options, the engine's answers and events. Out: the description. */
 import {
+  daemonPortsLabel,
   daemonVersionLabel,
   dataPathLabel,
   dataPlaneCauseLabel,
@@ -22,11 +23,13 @@ import { packageVersion } from '../proto/runtime/version.ts';
 import type { AgentOptions } from './agent-options.ts';
 import type { NodeForTasks } from './engine/container-spec.ts';
 import { fullnessOf } from './engine/disk-fullness.ts';
+import { diskUseOf } from './engine/disk-use.ts';
 import type { EngineDescription, EngineEvent } from './engine/engine.ts';
 import type { WireDescription } from './message-conversion.ts';
 import type { StatusReporter } from './status-reporter.ts';
 
 const describeEveryMs = 30_000;
+const measureEveryMs = 5_000;
 const describeTimeoutMs = 3_000;
 /** An engine that restarts is unavailable for about a second, which is not reported to the managers. */
 const reportUnavailableMs = 3_000;
@@ -38,7 +41,10 @@ export class NodeDescriber {
   #fullDisk: string | undefined;
   #unavailableBecause: string | undefined;
   #sentDescription = '';
+  /** Undefined until it starts; false once it has stopped. */
+  #watchesDisks: boolean | undefined;
   #refreshTimer: Timer | undefined;
+  #diskTimer: Timer | undefined;
   #unavailableTimer: Timer | undefined;
   #onChange: (() => void) | undefined;
 
@@ -113,6 +119,7 @@ export class NodeDescriber {
       [engineIdLabel]: this.#engine?.engineId ?? '',
       [capabilitiesLabel]: agentCapabilities.join(','),
       [daemonVersionLabel]: packageVersion(),
+      [daemonPortsLabel]: this.#options.daemonPorts?.join(',') || undefined,
       [engineUnavailableLabel]: this.#unavailableBecause,
       [engineDiskLabel]: this.#fullDisk,
       [dataPlaneLabel]: proxy ? 'proxy' : dataPlane && 'vxlan',
@@ -161,12 +168,29 @@ export class NodeDescriber {
       );
       if (description === undefined) throw new Error('the engine does not answer');
       this.#engine = description;
-      this.#fullDisk = fullnessOf(description.disk, this.#fullDisk);
       this.#unavailableBecause = undefined;
+      // The first description must not say that a full disk has room.
+      if (description.directories && this.#watchesDisks === undefined)
+        await within(this.#options.clock, describeTimeoutMs, this.#watchDisks());
     } catch (error) {
       this.#unavailableBecause ??= this.#engine === undefined ? messageOf(error) : undefined;
       this.#options.log.warn({ reason: messageOf(error) }, 'cannot get the container engine’s details');
     }
+  }
+
+  /** It does not ask the engine, which may hang on a full disk. */
+  async #watchDisks(): Promise<void> {
+    this.#watchesDisks = true;
+    const { root, images } = this.#engine?.directories ?? {};
+    const disks = await Promise.all([...new Set([root, images])].map((path) => diskUseOf(path)));
+    if (!this.#watchesDisks) return;
+    const before = this.#fullDisk;
+    this.#fullDisk = fullnessOf(
+      disks.filter((disk) => disk !== undefined),
+      before,
+    );
+    if (this.#fullDisk !== before) this.#sendChanges();
+    this.#diskTimer = this.#options.clock.after(measureEveryMs, () => void this.#watchDisks());
   }
 
   /** Asks the engine again every 30 s. Calls `onChange` when the description differs from the last one returned. */
@@ -182,7 +206,9 @@ export class NodeDescriber {
 
   stop(): void {
     this.#onChange = undefined;
+    this.#watchesDisks = false;
     this.#refreshTimer?.cancel();
+    this.#diskTimer?.cancel();
     this.#unavailableTimer?.cancel();
   }
 }

@@ -25,7 +25,14 @@ import { openAuditOutput } from './daemon/audit/audit-output.ts';
 import { localClientNames } from './daemon/audit/local-client.ts';
 import { pauseProgram, relayProgram } from './daemon/background-programs.ts';
 import { Daemon } from './daemon/daemon.ts';
-import { type Flags, genericResourcesOf, hostsOf, readFlags, tlsOf } from './daemon/daemon-flags.ts';
+import {
+  daemonPortsOf,
+  type Flags,
+  genericResourcesOf,
+  hostsOf,
+  readFlags,
+  tlsOf,
+} from './daemon/daemon-flags.ts';
 import { lockDataDirectory } from './daemon/directory/data-directory-lock.ts';
 import { runDirectoryOf } from './daemon/directory/run-directory.ts';
 import { withPort } from './daemon/host-addresses.ts';
@@ -138,6 +145,7 @@ async function run(flags: Flags): Promise<void> {
     gossipAddress: flags.gossipAddr && withPort(flags.gossipAddr, '--gossip-addr', gossipPort),
     hostname: flags.name ?? hostname,
     genericResources: genericResourcesOf(flags),
+    daemonPorts: daemonPortsOf(flags),
     engine: await engineOf(flags.engine, dataDir, log),
     hostNetwork,
     ...(enginePath !== undefined && { dockerSocket: { program: relayProgram, enginePath } }),

@@ -10,7 +10,6 @@
 import type { Duplex } from 'node:stream';
 import type { ExecCommand } from '../../proto/engine/exec-command.ts';
 import type { GenericResource, Platform } from '../../proto/objects/objects.ts';
-import type { DiskUse } from './disk-fullness.ts';
 import type { EngineHost, EngineVolumes } from './engine-volumes.ts';
 
 /** The request for a container in the engine's format; made by container-spec.ts. */
@@ -89,6 +88,14 @@ export type EngineEvent =
   | { readonly kind: 'engine-lost'; readonly reason: string }
   | { readonly kind: 'engine-back' };
 
+/** Paths on the engine's host, which this process may not see. They may be the same. */
+export interface EngineDirectories {
+  /** Has volumes and logs. */
+  readonly root: string;
+  /** Has images, and the files of containers. */
+  readonly images: string;
+}
+
 export interface EngineDescription {
   /** The engine's id; nodes that share an engine have the same. */
   readonly engineId: string;
@@ -101,8 +108,8 @@ export interface EngineDescription {
   readonly plugins: readonly { readonly type: string; readonly name: string }[];
   /** The generic resources in the engine's configuration (node-generic-resources). */
   readonly genericResources: readonly GenericResource[];
-  /** The disk with its images and containers. */
-  readonly disk?: DiskUse | undefined;
+  /** Absent where the engine has no disk. */
+  readonly directories?: EngineDirectories | undefined;
   /** Whether it writes its own rules with nftables (`--firewall-backend=nftables`) instead of iptables. */
   readonly usesNftables?: boolean;
   /** Whether it confines containers with SELinux. */
@@ -188,12 +195,19 @@ export interface StoredContainer extends Pick<ContainerState, 'id' | 'name' | 'l
   readonly isStopped: boolean;
 }
 
+export interface StoredContainerDetails {
+  /** When it ended last, or was created if it never ran; ms since the epoch. */
+  readonly stoppedAtMs: number;
+  readonly hasRestartPolicy: boolean;
+  /** Named or anonymous volumes, or paths of the host. */
+  readonly hasVolumes: boolean;
+}
+
 /** All images and containers on the engine's disk. Removing one that is in use fails. */
 export interface EngineStorage {
   images(): Promise<StoredImage[]>;
   containers(): Promise<StoredContainer[]>;
-  /** When the container ended last, or was created if it never ran; ms since the epoch. */
-  stoppedAtMs(containerId: string): Promise<number>;
+  detailsOf(containerId: string): Promise<StoredContainerDetails>;
   /** `withVolumes`: its anonymous volumes too. */
   removeContainer(containerId: string, withVolumes: boolean): Promise<void>;
   removeImage(image: StoredImage): Promise<void>;

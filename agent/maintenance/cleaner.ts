@@ -7,17 +7,30 @@ import { isDeepStrictEqual } from 'node:util';
 import pLimit from 'p-limit';
 import type { CleanupItems } from '../../proto/generated/shoal/v1/CleanupItems.ts';
 import type { CleanupPolicy__Output as CleanupPolicy } from '../../proto/generated/shoal/v1/CleanupPolicy.ts';
+import type { CleanupPlan } from '../../proto/objects/host-checks.ts';
 import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
 import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
 import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
 import { taskIdLabel } from '../engine/container-spec.ts';
-import type { DiskUse } from '../engine/disk-fullness.ts';
-import type { EngineStorage, StoredContainer, StoredImage } from '../engine/engine.ts';
-import { isDue, namesOf, periodMsOf, removableContainers, unusedImages } from './cleanup-rules.ts';
+import { type DiskUse, freePercentOf } from '../engine/disk-fullness.ts';
+import type { EngineStorage, StoredImage } from '../engine/engine.ts';
+import {
+  type EngineContents,
+  isDue,
+  namesOf,
+  periodMsOf,
+  planCleanup,
+  reasonToKeep,
+  type StoppedContainer,
+  shownNameOf,
+  unusedImages,
+} from './cleanup-rules.ts';
 
 export interface CleanerOptions {
   readonly storage: EngineStorage;
-  readonly disk: () => Promise<DiskUse | undefined>;
+  /** Where the engine keeps its images; undefined until the engine has answered. */
+  readonly directory: () => string | undefined;
+  readonly diskUseOf: (directory: string | undefined) => Promise<DiskUse | undefined>;
   /** Those of the items that the cluster needs. Rejects without a connection to the leader. */
   readonly needed: (items: CleanupItems) => Promise<CleanupItems>;
   readonly nodeId: () => string;
@@ -44,6 +57,7 @@ export class Cleaner {
   #policy: CleanupPolicy = {};
   #timer: Timer | undefined;
   #unusedSince: UnusedSince | undefined;
+  #unmeasured: string | undefined;
 
   constructor(options: CleanerOptions) {
     this.#options = options;
@@ -74,7 +88,7 @@ export class Cleaner {
       // Removing an image may leave its parent without children.
       for (let before = -1; before < removed; ) {
         before = removed;
-        for (const image of (await this.#unused()).childless) {
+        for (const image of this.#unused(await this.#contents()).childless) {
           if (image.tags.length === 0 && (await this.#remove(this.#candidateOf(image)))) removed += 1;
         }
       }
@@ -82,46 +96,92 @@ export class Cleaner {
     });
   }
 
+  /** What `policy` would do. It changes nothing. */
+  async plan(policy: CleanupPolicy): Promise<CleanupPlan> {
+    const { clock, nodeId, directory } = this.#options;
+    const [contents, disk, Path] = [await this.#contents(), await this.#disk(), directory()];
+    const unusedSince = this.#unusedSince ?? {};
+    return {
+      Items: planCleanup(policy, { ...contents, disk, unusedSince, nodeId: nodeId(), nowMs: clock.now() }),
+      Disk: Path === undefined ? undefined : { Path, FreePercent: disk && freePercentOf(disk) },
+    };
+  }
+
+  /** The directory whose free space the policy needs, if that can't be measured. */
+  async unmeasuredDirectory(): Promise<string | undefined> {
+    return this.#policy.min_free_percent && !(await this.#disk()) ? this.#options.directory() : undefined;
+  }
+
+  #disk(): Promise<DiskUse | undefined> {
+    return this.#options.diskUseOf(this.#options.directory());
+  }
+
   async #clean(): Promise<void> {
-    const { clock, disk } = this.#options;
-    const { unused, childless, stopped } = await this.#unused();
+    const { clock, log, nodeId } = this.#options;
+    const directory = await this.unmeasuredDirectory();
+    if (directory !== undefined && directory !== this.#unmeasured)
+      log.warn(
+        { directory },
+        '--cleanup-min-free has no effect on this node: shoald can’t see the directory of the engine’s images',
+      );
+    this.#unmeasured = directory;
+    const contents = await this.#contents();
+    const { unused, childless } = this.#unused(contents);
     await this.#record(unused);
-    const candidates = childless.map((image) => this.#candidateOf(image));
-    for (const container of stopped) candidates.push(await this.#containerCandidateOf(container));
+    const candidates = [
+      ...childless.map((image) => this.#candidateOf(image)),
+      ...contents.stopped
+        .filter((one) => !reasonToKeep(one, nodeId()))
+        .map((one) => this.#containerCandidateOf(one)),
+    ];
     for (const candidate of candidates.sort((a, b) => a.sinceMs - b.sinceMs)) {
-      const use = await disk();
+      const use = await this.#disk();
       if (!isDue(this.#policy, clock.now() - candidate.sinceMs, use)) return;
       await this.#remove(candidate);
     }
   }
 
-  async #unused() {
-    const { storage, needed, nodeId } = this.#options;
+  async #contents(): Promise<EngineContents> {
+    const { storage, needed } = this.#options;
     const images = await storage.images();
     const containers = await storage.containers();
-    const neededNames = (await needed({ images: images.flatMap(namesOf) })).images;
-    const unused = unusedImages(images, containers, new Set(neededNames));
+    const stopped: StoppedContainer[] = [];
+    for (const container of containers.filter(({ isStopped }) => isStopped)) {
+      // It may have been removed since it was listed.
+      const details = await storage.detailsOf(container.id).catch(() => undefined);
+      if (details) stopped.push({ ...container, ...details });
+    }
+    const task_ids = stopped.flatMap(({ labels }) => labels[taskIdLabel] ?? []);
+    const kept = await needed({ images: images.flatMap(namesOf), task_ids });
+    return {
+      images,
+      containers,
+      stopped,
+      needed: new Set([...(kept.images ?? []), ...(kept.task_ids ?? [])]),
+    };
+  }
+
+  #unused({ images, containers, needed }: EngineContents) {
+    const unused = unusedImages(images, containers, needed);
     const parents = new Set(images.map(({ parentId }) => parentId));
-    const childless = unused.filter(({ id }) => !parents.has(id));
-    return { unused, childless, stopped: removableContainers(containers, nodeId()) };
+    return { unused, childless: unused.filter(({ id }) => !parents.has(id)) };
   }
 
   #candidateOf(image: StoredImage): Candidate {
     return {
-      name: `image ${image.tags[0] ?? image.digests[0] ?? image.id}`,
+      name: `image ${shownNameOf(image)}`,
       sinceMs: this.#unusedSince?.[image.id] ?? this.#options.clock.now(),
       items: { images: namesOf(image) },
       remove: () => this.#options.storage.removeImage(image),
     };
   }
 
-  async #containerCandidateOf({ id, name, labels }: StoredContainer): Promise<Candidate> {
-    const { storage, clock } = this.#options;
+  #containerCandidateOf({ id, name, labels, stoppedAtMs }: StoppedContainer): Candidate {
+    const { storage } = this.#options;
     const taskId = labels[taskIdLabel];
     return {
       name: `container ${name}`,
-      // It may have been removed since it was listed.
-      sinceMs: await storage.stoppedAtMs(id).catch(() => clock.now()),
+      sinceMs: stoppedAtMs,
       items: { task_ids: taskId ? [taskId] : [] },
       // The anonymous volumes of a task always go with its container.
       remove: () => storage.removeContainer(id, taskId !== undefined),

@@ -1,11 +1,15 @@
 /** Which images and containers of an engine may be removed, and when. Pure. */
+
 import type { CleanupPolicy__Output as CleanupPolicy } from '../../proto/generated/shoal/v1/CleanupPolicy.ts';
-import { nodeIdLabel } from '../engine/container-spec.ts';
-import type { DiskUse } from '../engine/disk-fullness.ts';
-import type { StoredContainer, StoredImage } from '../engine/engine.ts';
+import type { CleanupFate, CleanupPlanItem } from '../../proto/objects/host-checks.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
+import { nodeIdLabel, taskIdLabel } from '../engine/container-spec.ts';
+import { type DiskUse, freePercentOf } from '../engine/disk-fullness.ts';
+import type { StoredContainer, StoredContainerDetails, StoredImage } from '../engine/engine.ts';
 
 /** Images and containers with `shoal.cleanup=keep` stay. */
 const cleanupLabel = 'shoal.cleanup';
+const composeProjectLabel = 'com.docker.compose.project';
 /** Even on a full disk: an image may just have been loaded for a service that is about to be created. */
 const shortestUnusedMs = 10 * 60_000;
 
@@ -14,15 +18,21 @@ export function namesOf({ id, tags, digests }: StoredImage): string[] {
   return [id, ...tags, ...digests];
 }
 
-/** Tasks of other nodes on the same engine are left to those. */
-export function removableContainers(
-  containers: readonly StoredContainer[],
-  nodeId: string,
-): StoredContainer[] {
-  return containers.filter(
-    ({ isStopped, labels }) =>
-      isStopped && labels[cleanupLabel] !== 'keep' && (labels[nodeIdLabel] ?? nodeId) === nodeId,
-  );
+export function shownNameOf({ id, tags, digests }: StoredImage): string {
+  return tags[0] ?? digests[0] ?? id;
+}
+
+export type StoppedContainer = StoredContainer & StoredContainerDetails;
+
+/** Why a stopped container stays whatever the policy; undefined when it may be removed. */
+export function reasonToKeep(container: StoppedContainer, nodeId: string): string | undefined {
+  const { labels, hasRestartPolicy, hasVolumes } = container;
+  if (labels[cleanupLabel] === 'keep') return `has the label ${cleanupLabel}=keep`;
+  if ((labels[nodeIdLabel] ?? nodeId) !== nodeId) return 'is a task of another node';
+  if (labels[taskIdLabel] !== undefined) return undefined;
+  if (labels[composeProjectLabel] !== undefined) return 'belongs to a Compose project';
+  if (hasRestartPolicy) return 'has a restart policy';
+  return hasVolumes ? 'has volumes' : undefined;
 }
 
 /** The images that no container has and that have none of the `needed` names. */
@@ -42,10 +52,72 @@ export function unusedImages(
 
 /** Whether the policy removes what has been unused for `unusedMs`. */
 export function isDue(policy: CleanupPolicy, unusedMs: number, disk: DiskUse | undefined): boolean {
-  const { after_ms = 0, min_free_percent = 0 } = policy;
-  if (after_ms > 0 && unusedMs >= after_ms) return true;
-  const freePercent = 100 * (1 - Math.max(disk?.usedShare ?? 0, disk?.usedInodeShare ?? 0));
-  return freePercent < min_free_percent && unusedMs >= shortestUnusedMs;
+  return unusedMs >= limitMsOf(policy, disk);
+}
+
+/** How long unused things stay; infinite when no rule applies. Nothing is removed for a disk that can't be measured. */
+function limitMsOf({ after_ms, min_free_percent = 0 }: CleanupPolicy, disk: DiskUse | undefined): number {
+  const lacksRoom = disk !== undefined && freePercentOf(disk) < min_free_percent;
+  return Math.min(after_ms || Infinity, lacksRoom ? shortestUnusedMs : Infinity);
+}
+
+export interface EngineContents {
+  readonly images: readonly StoredImage[];
+  readonly containers: readonly StoredContainer[];
+  readonly stopped: readonly StoppedContainer[];
+  /** The names of images and the ids of tasks that the cluster needs. */
+  readonly needed: ReadonlySet<string>;
+}
+
+interface PlanInput extends EngineContents {
+  readonly nodeId: string;
+  readonly nowMs: number;
+  /** By image id. Other images count as unused from now. */
+  readonly unusedSince: Readonly<Record<string, number>>;
+  readonly disk: DiskUse | undefined;
+}
+
+/** What the policy does with stopped containers, and with the images that are or thereby become unused. */
+export function planCleanup(policy: CleanupPolicy, input: PlanInput): CleanupPlanItem[] {
+  const { images, containers, stopped, needed, nodeId, nowMs, unusedSince, disk } = input;
+  const limitMs = limitMsOf(policy, disk);
+  if (limitMs === Infinity && !(policy.min_free_percent && disk)) return [];
+  const fateAt = (dueMs: number): CleanupFate => {
+    if (dueMs === Infinity) return { Rule: 'min-free' };
+    return { Rule: limitMs === policy.after_ms ? 'after' : 'min-free', InMs: Math.max(0, dueMs - nowMs) };
+  };
+  const items: CleanupPlanItem[] = [];
+  const removed = new Set<string>();
+  const since = { ...unusedSince };
+  for (const container of stopped) {
+    const { id, name, labels, imageId, stoppedAtMs } = container;
+    const Reason = needed.has(labels[taskIdLabel] ?? '')
+      ? 'is a task that has not ended'
+      : reasonToKeep(container, nodeId);
+    const fate: CleanupFate = Reason ? { Rule: 'keep', Reason } : fateAt(stoppedAtMs + limitMs);
+    items.push({ Kind: 'container', Name: name, ...fate });
+    if (Reason) continue;
+    removed.add(id);
+    since[imageId] = Math.max(since[imageId] ?? 0, nowMs, stoppedAtMs + limitMs);
+  }
+  const unused = new Set(
+    unusedImages(
+      images,
+      containers.filter(({ id }) => !removed.has(id)),
+      needed,
+    ),
+  );
+  const children = groupBy(images, ({ parentId }) => parentId);
+  // An image stays as long as one that was built from it. NaN: for ever.
+  const dueMsOf = (image: StoredImage): number =>
+    unused.has(image)
+      ? Math.max((since[image.id] ?? nowMs) + limitMs, ...(children.get(image.id) ?? []).map(dueMsOf))
+      : Number.NaN;
+  for (const image of unused) {
+    const dueMs = dueMsOf(image);
+    if (!Number.isNaN(dueMs)) items.push({ Kind: 'image', Name: shownNameOf(image), ...fateAt(dueMs) });
+  }
+  return items;
 }
 
 /** The time between two looks at the engine; undefined while the policy is off. */

@@ -12,7 +12,7 @@ import type { NodeIdentity } from '../../proto/rpc/grpc.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Clock, Log } from '../../proto/runtime/runtime.ts';
 import { diskUseOf } from '../engine/disk-use.ts';
-import type { Engine } from '../engine/engine.ts';
+import type { Engine, EngineDirectories } from '../engine/engine.ts';
 import type { Kernel } from '../network/kernel/kernel.ts';
 import { runProbe } from '../network/probe/probe.ts';
 import { ReconnectingStream } from '../reconnecting-stream.ts';
@@ -26,8 +26,7 @@ export interface HostMaintenanceOptions {
   readonly engine: Pick<Engine, 'storage'>;
   readonly dataPlane?: { readonly kernel: Kernel; readonly local: string };
   readonly dataDir: string;
-  /** The directory of the engine's images; undefined where it can't be seen. */
-  readonly engineDir: () => string | undefined;
+  readonly engineDirectories: () => EngineDirectories | undefined;
   readonly nodeId: () => string;
   readonly identity: () => NodeIdentity;
   readonly clock: Clock;
@@ -42,7 +41,7 @@ export class HostMaintenance {
 
   constructor(options: HostMaintenanceOptions) {
     this.#options = options;
-    const { engine, dataPlane, dataDir, engineDir, clock } = options;
+    const { engine, dataPlane, dataDir, engineDirectories, clock } = options;
     this.#counter = dataPlane && new ProbeCounter(dataPlane.kernel, clock);
     this.#cleaner =
       engine.storage &&
@@ -50,7 +49,8 @@ export class HostMaintenance {
         ...options,
         storage: engine.storage,
         file: join(dataDir, 'agent', 'unused-images.json'),
-        disk: () => diskUseOf(engineDir()),
+        directory: () => engineDirectories()?.images,
+        diskUseOf,
         needed: (items) =>
           this.stream.connection?.client.call('Maintenance', 'Needed', items, {
             deadline: clock.now() + callTimeoutMs,
@@ -72,7 +72,17 @@ export class HostMaintenance {
   async #execute(request: HostRequest): Promise<HostResponse> {
     const { clock, dataPlane, identity } = this.#options;
     if (request.read_clock) return { now_ms: clock.now() };
-    if (request.read_state) return { disks: await this.#disks(), certificate_pem: identity().certificatePem };
+    if (request.read_state) {
+      return {
+        disks: await this.#disks(),
+        unmeasured_disk: (await this.#cleaner?.unmeasuredDirectory()) ?? '',
+        certificate_pem: identity().certificatePem,
+      };
+    }
+    if (request.plan_cleanup)
+      return {
+        cleanup_plan_json: JSON.stringify((await this.#cleaner?.plan(request.plan_cleanup)) ?? { Items: [] }),
+      };
     if (request.prune_images) return { removed_images: (await this.#cleaner?.pruneImages()) ?? 0 };
     if (request.send_probes) {
       const { probes = [] } = request.send_probes;
@@ -93,13 +103,14 @@ export class HostMaintenance {
     throw new ShoalError('not-supported', 'shoald on the node does not support the request: upgrade it');
   }
 
-  /** The engine's disk, and that of the data directory if it is another one. */
+  /** The disks of the data directory and of the engine, each once. */
   async #disks(): Promise<HostDisk[]> {
-    const { dataDir, engineDir } = this.#options;
+    const { root, images } = this.#options.engineDirectories() ?? {};
     const byDevice = new Map<number, HostDisk>();
     for (const [directory, has_images] of [
-      [dataDir, false],
-      [engineDir(), true],
+      [this.#options.dataDir, false],
+      [root, false],
+      [images, true],
     ] as const) {
       const use = await diskUseOf(directory);
       if (!use) continue;

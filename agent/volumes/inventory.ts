@@ -3,6 +3,7 @@
  * last one sent. It has no timer while nothing changes.
  */
 import pLimit from 'p-limit';
+import { stackLabel } from '../../proto/objects/objects.ts';
 import type { VolumeCopy } from '../../proto/objects/volume.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
@@ -98,6 +99,12 @@ export class Inventory {
   }
 }
 
-function copyOf({ name, isExternal, marker }: EngineVolume): VolumeCopy {
-  return { Name: name, ...(isExternal && { IsExternal: true }), ...(marker && { Marker: marker }) };
+function copyOf({ name, labels, isExternal, marker }: EngineVolume): VolumeCopy {
+  const Stack = labels[stackLabel];
+  return {
+    Name: name,
+    ...(isExternal && { IsExternal: true }),
+    ...(Stack && { Stack }),
+    ...(marker && { Marker: marker }),
+  };
 }

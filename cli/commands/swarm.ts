@@ -3,6 +3,7 @@
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info } from '../../proto/api/docker.ts';
+import { hiddenToken } from '../../proto/objects/access.ts';
 import type { Cluster, ClusterNode } from '../../proto/objects/objects.ts';
 import {
   cleanupAfterLabel,
@@ -23,6 +24,7 @@ import { addBackupFlags, type BackupFlags, backupKeysNote, backupLabelsOf } from
 import { parseBoolean, parseChoice, parseCount, parseDuration } from '../flags/value-parsers.ts';
 import { print, printNote } from '../output/output.ts';
 import { refuseFlags, UsageError } from '../usage-error.ts';
+import { printCleanupPlans } from './cleanup-plan.ts';
 import { printWarnings } from './service/service-edit.ts';
 
 /** Adds the noun with its verbs. */
@@ -215,6 +217,11 @@ function addJoinToken(swarm: Command, context: Context): void {
       }
       const cluster = await client.get<Cluster>('/swarm');
       const token = role === 'worker' ? cluster.JoinTokens.Worker : cluster.JoinTokens.Manager;
+      if (!token || token === hiddenToken)
+        throw new ShoalError(
+          'permission-denied',
+          'join tokens need the role admin. Ask an admin of the cluster',
+        );
       if (flags.quiet) return print(token);
       printJoin(role, token, managerAddress(await client.get<Info>('/info'), undefined));
     });
@@ -293,7 +300,8 @@ function addUpdate(swarm: Command, context: Context): void {
     .option(
       '--cleanup-min-free <percent>',
       'remove unused images and stopped containers, oldest first, while free disk space is below this percentage (default 0%: off)',
-    );
+    )
+    .option('--dry-run', 'show what the cleanup policy would remove on each node, and change nothing');
   addBackupFlags(command);
   settingOptions(command).action(
     async (
@@ -306,9 +314,11 @@ function addUpdate(swarm: Command, context: Context): void {
           restartGrace?: string;
           cleanupAfter?: string;
           cleanupMinFree?: string;
+          dryRun?: true;
         },
     ) => {
       if (Object.keys(flags).length === 0) return command.outputHelp();
+      if (flags.dryRun) return printCleanupPlans(context, flags);
       const autolock = flags.autolock === undefined ? undefined : readAutolock(String(flags.autolock));
       const {
         autolock: _asked,

@@ -6,6 +6,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { Command, CommanderError, Option } from 'commander';
 import type { TlsMaterial } from '../../manager/api/access/api-tls.ts';
 import type { GenericResource } from '../../proto/objects/objects.ts';
+import { usualHostPorts } from '../../proto/options/ports.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import { defaultHost } from '../client/api-client.ts';
@@ -154,6 +155,19 @@ function addSettings(program: Command, path: string): void {
 /** Where the API is to listen. */
 export function hostsOf(flags: Flags): readonly string[] {
   return flags.host ?? [defaultHost];
+}
+
+/** See daemonPortsLabel. The cluster's port is left out, because managers have it in their address. */
+export function daemonPortsOf(flags: Flags): number[] {
+  const addresses = [
+    ...hostsOf(flags).filter((host) => host.startsWith('tcp://')),
+    flags.dashboardAddr,
+    flags.metricsAddr,
+    flags.gossipAddr,
+  ];
+  return addresses
+    .map((address = '') => Number(/:(\d+)$/.exec(address)?.[1] ?? 0))
+    .filter((port) => port > 0 && !usualHostPorts.includes(port));
 }
 
 /** The node's generic resources. Throws UsageError for a malformed one, and for a kind that is both counted and named. */

@@ -16,6 +16,8 @@ export interface DaemonOptions {
   readonly gossipAddress?: string | undefined;
   readonly hostname: AgentOptions['hostname'];
   readonly genericResources?: readonly GenericResource[];
+  /** See daemonPortsLabel. */
+  readonly daemonPorts?: readonly number[];
   readonly engine: Engine;
   /** The host's network, for networks between hosts; undefined: none. */
   readonly hostNetwork?: HostNetwork;

@@ -159,6 +159,7 @@ export class Daemon implements ApiHost {
   }
 
   connectEngine = () => this.#node.engine.connect();
+  checkAttachments = async () => this.#member?.agent.checkAttachments();
   attachContainer: ApiHost['attachContainer'] = async (network, names) => {
     if (!this.#member) throw new ShoalError('not-found', `network ${network} not found`);
     return this.#member.agent.attachContainer(network, names);

@@ -8,12 +8,13 @@ import type { ListedImage } from '../../proto/api/images.ts';
 import type { Delivery } from '../../proto/api/notifications.ts';
 import type { Problem } from '../../proto/api/problems.ts';
 import type { ServicePreview } from '../../proto/api/services.ts';
+import type { CleanupPolicy } from '../../proto/generated/shoal/v1/CleanupPolicy.ts';
 import type { EndpointsAnswer } from '../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../proto/generated/shoal/v1/EndpointsQuestion.ts';
 import type { ProgrammedResponse } from '../../proto/generated/shoal/v1/ProgrammedResponse.ts';
 import type { UsageHistoryResponse } from '../../proto/generated/shoal/v1/UsageHistoryResponse.ts';
 import type { AuditRecord } from '../../proto/objects/access.ts';
-import type { HostChecks } from '../../proto/objects/host-checks.ts';
+import type { CleanupPlan, HostChecks } from '../../proto/objects/host-checks.ts';
 import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
 import type {
   ClusterNode,
@@ -142,7 +143,11 @@ export interface ManagedCluster {
   readonly commands: TaskExec;
   readonly dataPlanes: DataPlanes;
   /** The nodes' hosts, through the leader; see Maintenance. */
-  readonly maintenance: { checkHosts(): Promise<HostChecks>; pruneImages(nodeId: NodeId): Promise<number> };
+  readonly maintenance: {
+    checkHosts(): Promise<HostChecks>;
+    pruneImages(nodeId: NodeId): Promise<number>;
+    planCleanup(nodeId: NodeId, policy: CleanupPolicy): Promise<CleanupPlan>;
+  };
   /**
    * Short requests about a node's volumes, through the leader; see VolumeHosts. The default time limit is a minute. A
    * follower's store has the resulting inventory after a read barrier.
@@ -242,6 +247,8 @@ export interface ApiHost {
    * reason why the container can't be attached.
    */
   attachContainer(network: string, names: readonly string[]): Promise<ContainerNetwork>;
+  /** Releases the addresses of removed containers now. Resolves with the ids of the other attachments, if they are known. */
+  checkAttachments?(): Promise<readonly string[] | undefined>;
   /** The address that this node advertises to the cluster. */
   readonly advertiseAddress: () => string;
   /** Set while the node can't work in its cluster and that address is not on its host; says what to do. */

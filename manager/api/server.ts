@@ -29,6 +29,7 @@ import { peerOf } from './access/connections.ts';
 import { isChange, mayUseEngine } from './access/route-rights.ts';
 import type { ApiHost } from './api-host.ts';
 import { createContainer, makesContainer } from './engine/container-create.ts';
+import { ContainerNetworkIds, showsContainers } from './engine/container-networks.ts';
 import { proxyRequest, refuseRequest } from './engine/engine-proxy.ts';
 import { headOf, hijackConnection, refuseConnection } from './engine/hijack.ts';
 import { auditRoutes } from './extensions/audit.ts';
@@ -100,6 +101,8 @@ export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
   const app = createApp(host, engine, options.tcp);
   const trail = new AuditTrail(host, options.audit ?? { node: '' });
   const access = new Access(host, trail);
+  const networkIds = new ContainerNetworkIds(engine);
+  const translate = (text: string) => networkIds.translate(text);
   const isForEngine = (target: string): boolean => {
     const { path, version } = readTarget(target);
     if (execOf(path) || remoteTask(host, path)) return false;
@@ -125,7 +128,14 @@ export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
     });
     if (!admitted.isForEngine) app(request, response);
     else if (makesContainer(method, path)) await createContainer(host, engine, request, response);
-    else await proxyRequest(engine, request, response, host.log);
+    else
+      await proxyRequest(
+        engine,
+        request,
+        response,
+        host.log,
+        showsContainers(method, path) ? { translate } : {},
+      );
   };
   const takeOver = async (head: RequestHead, connection: Duplex, to: Destination, serve: () => unknown) => {
     try {

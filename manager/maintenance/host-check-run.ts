@@ -64,7 +64,7 @@ export class HostCheckRun {
   }
 
   async #read(NodeID: NodeId): Promise<HostCheck> {
-    const { disks = [], certificate_pem } = await this.#ask(NodeID, { read_state: true });
+    const { disks = [], unmeasured_disk, certificate_pem } = await this.#ask(NodeID, { read_state: true });
     const askedAtMs = this.#clock.monotonicMs();
     const { now_ms = 0 } = await this.#ask(NodeID, { read_clock: true });
     const WithinMs = Math.ceil((this.#clock.monotonicMs() - askedAtMs) / 2);
@@ -73,6 +73,7 @@ export class HostCheckRun {
       Clock: { AheadMs: now_ms + WithinMs - this.#clock.now(), WithinMs },
       // The node's own, because it may have failed to save the one that was issued last.
       Certificate: lifetimeOf(certificate_pem),
+      ...(unmeasured_disk ? { UnmeasuredDisk: unmeasured_disk } : {}),
       Disks: disks.map((disk) => ({
         Path: disk.path ?? '',
         HasImages: disk.has_images ?? false,

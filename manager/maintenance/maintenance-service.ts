@@ -28,6 +28,11 @@ export function registerMaintenance(
       requireCaller(call, 'manager');
       return { json: JSON.stringify(await maintenance().checkHosts()) };
     }),
+    PlanCleanup: unaryHandler(async ({ node_id = '', policy }, call) => {
+      requireCaller(call, 'manager');
+      const plan = await maintenance().planCleanup(asId<NodeId>(node_id), policy ?? {});
+      return { cleanup_plan_json: JSON.stringify(plan) };
+    }),
     PruneImages: unaryHandler(async ({ node_id = '' }, call) => {
       requireCaller(call, 'manager');
       return { removed_images: await maintenance().pruneImages(asId<NodeId>(node_id)) };

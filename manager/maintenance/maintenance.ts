@@ -2,12 +2,15 @@
  * The leader's part in checking and cleaning hosts. In: agents' streams, the cluster's settings and revisions. Out: the
  * cleanup policy and requests to agents, and what they must not remove. It has no timer while nothing is asked.
  */
+
 import type { CleanupItems } from '../../proto/generated/shoal/v1/CleanupItems.ts';
+import type { CleanupPolicy } from '../../proto/generated/shoal/v1/CleanupPolicy.ts';
 import type { HostRequest } from '../../proto/generated/shoal/v1/HostRequest.ts';
 import type { HostResponse__Output as HostResponse } from '../../proto/generated/shoal/v1/HostResponse.ts';
-import type { HostChecks } from '../../proto/objects/host-checks.ts';
+import type { CleanupPlan, HostChecks } from '../../proto/objects/host-checks.ts';
 import { asId, type NodeId, type TaskId } from '../../proto/objects/ids.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
+import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { cleanupPolicyOf } from '../../proto/options/cluster-settings.ts';
 import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
@@ -18,6 +21,7 @@ import { canBeChecked, HostCheckRun } from './host-check-run.ts';
 import { imageMatcher } from './needed-images.ts';
 
 const checkTimeoutMs = 15_000;
+const planTimeoutMs = 60_000;
 const pruneTimeoutMs = 240_000;
 /** A node is ready a moment before its stream is open. */
 const streamWaitMs = 2_000;
@@ -111,6 +115,22 @@ export class Maintenance {
       this.#watchers.get(nodeId) === watcher ? Promise.reject(error) : prune(),
     );
     return response.removed_images ?? 0;
+  }
+
+  /** What `policy` would remove on a node. */
+  async planCleanup(nodeId: NodeId, policy: CleanupPolicy): Promise<CleanupPlan> {
+    const node = this.#store.get('node', nodeId);
+    const refusal = (reason: string) =>
+      new ShoalError('failed-precondition', `node ${node?.Description.Hostname || nodeId} ${reason}`);
+    if (node?.Status.State !== 'ready') throw refusal('is not ready: start it, and try again');
+    // Stock engines and agents of 0.1.0 follow no policy.
+    if (!canBeChecked(node)) return { Items: [] };
+    if (!hasCapability(node.Description.Engine.Labels, 'cleanup-plans'))
+      throw refusal(
+        'runs an older shoald, which has no dry run and also removes stopped containers with volumes or a restart policy: upgrade it',
+      );
+    const response = await this.#ask(nodeId, { plan_cleanup: policy }, planTimeoutMs);
+    return JSON.parse(response.cleanup_plan_json ?? '');
   }
 
   async #ask(nodeId: NodeId, request: HostRequest, timeoutMs = checkTimeoutMs): Promise<HostResponse> {

@@ -119,6 +119,12 @@ function maintenanceOfLeader(context: PortContext): ManagedCluster['maintenance'
         const { json = '' } = await channel.call('Maintenance', 'CheckHosts', {}, { deadline });
         return JSON.parse(json);
       }),
+    planCleanup: (node_id, policy) =>
+      manager.leading()?.maintenance.planCleanup(node_id, policy) ??
+      forward(async (channel, deadline) => {
+        const response = await channel.call('Maintenance', 'PlanCleanup', { node_id, policy }, { deadline });
+        return JSON.parse(response.cleanup_plan_json ?? '');
+      }),
     pruneImages: (node_id) =>
       manager.leading()?.maintenance.pruneImages(node_id) ??
       forward(async (channel, deadline) => {

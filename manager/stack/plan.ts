@@ -53,6 +53,8 @@ export interface PlanOptions {
   readonly newId: NewId;
   /** The author of the deployment. */
   readonly by?: string;
+  /** The author's name, if other stacks' secrets and configs are hidden from the author. */
+  readonly limitedUser?: string | undefined;
   /** Errors are reported with the spec's line. */
   readonly check?: Partial<SpecChecks>;
 }
@@ -358,10 +360,14 @@ class Plan {
     const id = this.#ids.get(`${kind} ${name}`) ?? this.#view.find(kind, 'name', name)[0]?.ID;
     if (id !== undefined) return id;
     if (kind === 'network' && engineNetworks.has(name)) return name;
+    const { limitedUser } = this.#options;
+    const grant = limitedUser
+      ? `. If it exists outside of your stacks, an admin can allow it: shoal user update ${limitedUser} --grant-add ${kind}:${name}`
+      : '';
     const message =
       kind === 'network'
         ? `network "${name}" is declared as external, but could not be found. You need to create a swarm-scoped network before the stack is deployed`
-        : `${kind} not found: ${name}: create it before the stack is deployed`;
+        : `${kind} not found: ${name}: create it before the stack is deployed${grant}`;
     this.#problem('invalid-argument', kind, name, message);
     return kind === 'network' ? name : '';
   }

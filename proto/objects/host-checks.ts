@@ -20,6 +20,8 @@ export interface HostCheck {
   /** Compared with the leader's clock; WithinMs is the largest possible error. */
   readonly Clock?: { readonly AheadMs: number; readonly WithinMs: number };
   readonly Disks?: readonly CheckedDisk[];
+  /** The directory of the engine's images, if `--cleanup-min-free` is set and the node can't measure its disk. */
+  readonly UnmeasuredDisk?: string | undefined;
   readonly Certificate?: { readonly IssuedMs: number; readonly ExpiresMs: number } | undefined;
   readonly Firewall?: HostFirewall | undefined;
   /** Networks with tasks on this node whose connections to the outside don't get the host's address. */
@@ -31,7 +33,7 @@ export interface HostCheck {
 /** Shares are from 0 to 1. */
 export interface CheckedDisk {
   readonly Path: string;
-  /** Whether it is the engine's; otherwise it has the daemon's data directory. */
+  /** Whether it has the engine's images; otherwise it has the engine's other data or the daemon's data directory. */
   readonly HasImages: boolean;
   readonly UsedShare: number;
   readonly UsedInodeShare: number;
@@ -81,3 +83,20 @@ export interface DroppingChain {
   readonly AcceptsBridges: boolean;
   readonly AcceptsTunnels: boolean;
 }
+
+/** The response of GET /nodes/ID/cleanup-plan: what a cleanup policy would do on a node. */
+export interface CleanupPlan {
+  readonly Items: readonly CleanupPlanItem[];
+  /** The disk of the engine's images. FreePercent is absent when the node can't measure it. */
+  readonly Disk?: { readonly Path: string; readonly FreePercent?: number | undefined } | undefined;
+}
+
+export type CleanupPlanItem = { readonly Kind: 'container' | 'image'; readonly Name: string } & CleanupFate;
+
+/** Times assume that nothing uses the item meanwhile. */
+export type CleanupFate =
+  | { readonly Rule: 'after'; readonly InMs: number }
+  /** It is only removed while the disk lacks free space. InMs is absent while the disk has enough. */
+  | { readonly Rule: 'min-free'; readonly InMs?: number }
+  /** Reason completes "kept because it …". */
+  | { readonly Rule: 'keep'; readonly Reason: string };

@@ -42,7 +42,7 @@ export const encryptionCauseLabel = 'shoal.dataplane.encryption.cause';
 /** Label of our agents in Engine.Labels while their engine does not answer: the reason. */
 export const engineUnavailableLabel = 'shoal.engine.unavailable';
 
-/** Label of our agents in Engine.Labels while the disk of their engine is filling up: says how far. */
+/** Label of our agents in Engine.Labels while a disk of their engine is filling up: names the directory and says how far. */
 export const engineDiskLabel = 'shoal.engine.disk';
 
 /** Label of our agents in Engine.Labels: the address of their data path, where it is not the node's own. */
@@ -50,3 +50,6 @@ export const dataPathLabel = 'shoal.data-path.address';
 
 /** The version of the node's daemon; absent on stock engines and older daemons. */
 export const daemonVersionLabel = 'shoal.version';
+
+/** Label of our agents in Engine.Labels: the ports of their daemon that are not among usualHostPorts, separated by commas. */
+export const daemonPortsLabel = 'shoal.daemon.ports';

@@ -88,6 +88,8 @@ export interface VolumeCopy {
   Name: string;
   /** It has another driver than `local`, or options such as an NFS server: its data is not only in this volume. */
   IsExternal?: true;
+  /** The stack that it was created for, by its label, if its name begins with that stack's. */
+  Stack?: string;
   /** Absent where the cluster has not marked the volume, or the agent can't see the engine's directories. */
   Marker?: VolumeMarker;
 }

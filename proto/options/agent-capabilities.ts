@@ -18,6 +18,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `volumes`: reports its engine's volumes, and checks them before a task starts
  * - `port-addresses`: publishes ports on single addresses of its host
  * - `images`: pulls the images that the cluster keeps
+ * - `cleanup-plans`: says what a cleanup policy would remove
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -28,6 +29,7 @@ export const agentCapabilities = [
   'volumes',
   'port-addresses',
   'images',
+  'cleanup-plans',
 ] as const;
 export type AgentCapability = (typeof agentCapabilities)[number];
 

@@ -1,4 +1,4 @@
-/** Ports that can't be changed. */
+/** Ports that hosts need for themselves. */
 
 /** Of Docker's gossip between stock engines. */
 export const gossipPort = 7946;
@@ -11,3 +11,16 @@ export const wireguardPorts = [51840, 51841] as const;
  * above the ranges of ephemeral and of automatically published ports.
  */
 export const dnsServerPort = 61053;
+
+/** The usual ports of ssh, the API, the cluster, vxlan, metrics and the dashboard, and the ports above. */
+export const usualHostPorts: readonly number[] = [
+  22,
+  2375,
+  2376,
+  2377,
+  4789,
+  9323,
+  9443,
+  gossipPort,
+  ...wireguardPorts,
+];

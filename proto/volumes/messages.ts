@@ -13,9 +13,10 @@ const maxIdLength = 64;
 
 export function wireInventory(copies: readonly VolumeCopy[]): VolumeInventory {
   return {
-    volumes: copies.map(({ Name, IsExternal, Marker }) => ({
+    volumes: copies.map(({ Name, IsExternal, Stack, Marker }) => ({
       name: Name,
       ...(IsExternal && { is_external: true }),
+      ...(Stack && { stack: Stack }),
       ...(Marker && { marker_id: Marker.ID, marker_generation: Marker.Generation }),
     })),
   };
@@ -25,11 +26,12 @@ export function wireInventory(copies: readonly VolumeCopy[]): VolumeInventory {
 export function inventoryOfWire({ volumes = [] }: VolumeInventory): VolumeCopy[] {
   const byName = new Map<string, VolumeCopy>();
   for (const entry of volumes.slice(0, maxReportedVolumes)) {
-    const { name = '', is_external, marker_id: id = '', marker_generation: Generation = 0 } = entry;
+    const { name = '', is_external, stack, marker_id: id = '', marker_generation: Generation = 0 } = entry;
     if (name === '' || name.length > maxNameLength || id.length > maxIdLength) continue;
     byName.set(name, {
       Name: name,
       ...(is_external && { IsExternal: true }),
+      ...(stack && name.startsWith(`${stack}_`) && { Stack: stack }),
       ...(id !== '' && { Marker: { ID: asId<VolumeId>(id), Generation } }),
     });
   }

@@ -9,7 +9,6 @@ import type { GenericResource } from '../../../proto/objects/objects.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Clock, delay, type Log, type Random, silentLog } from '../../../proto/runtime/runtime.ts';
 import { splitLabel } from '../../../proto/syntax/key-value.ts';
-import { diskUseOf } from '../disk-use.ts';
 import type {
   ContainerRequest,
   ContainerState,
@@ -29,6 +28,7 @@ import { logLines } from '../stream-decoder.ts';
 import { connectEngine, isLocalSocket } from './connection.ts';
 import { type InspectAnswer, stateOf } from './container-state.ts';
 import { addressesInUse, containersAt } from './docker-addresses.ts';
+import { directoriesOf, type StorageInfo } from './docker-directories.ts';
 import { followEvents } from './docker-events.ts';
 import { DockerExecs } from './docker-execs.ts';
 import { DockerHost } from './docker-host.ts';
@@ -98,21 +98,22 @@ export class DockerEngine implements Engine {
   }
 
   async describe(): Promise<EngineDescription> {
-    const info = await this.#api.get<{
-      ID: string;
-      Name: string;
-      Architecture: string;
-      OSType: string;
-      NCPU: number;
-      MemTotal: number;
-      ServerVersion: string;
-      Labels?: string[] | null;
-      Plugins?: Record<string, string[] | null>;
-      GenericResources?: GenericResource[] | null;
-      FirewallBackend?: { Driver?: string } | null;
-      DockerRootDir?: string;
-      SecurityOptions?: string[] | null;
-    }>('/info');
+    const info = await this.#api.get<
+      StorageInfo & {
+        ID: string;
+        Name: string;
+        Architecture: string;
+        OSType: string;
+        NCPU: number;
+        MemTotal: number;
+        ServerVersion: string;
+        Labels?: string[] | null;
+        Plugins?: Record<string, string[] | null>;
+        GenericResources?: GenericResource[] | null;
+        FirewallBackend?: { Driver?: string } | null;
+        SecurityOptions?: string[] | null;
+      }
+    >('/info');
     const plugins = Object.entries(info.Plugins ?? {})
       .flatMap(([type, names]) => (names ?? []).map((name) => ({ type, name })))
       .sort((a, b) => (a.type === b.type ? (a.name < b.name ? -1 : 1) : a.type < b.type ? -1 : 1));
@@ -126,7 +127,7 @@ export class DockerEngine implements Engine {
       labels: Object.fromEntries((info.Labels ?? []).map(splitLabel)),
       plugins,
       genericResources: info.GenericResources ?? [],
-      disk: await diskUseOf(info.DockerRootDir),
+      directories: await directoriesOf(info),
       // With firewalld it is "nftables+firewalld".
       usesNftables: info.FirewallBackend?.Driver?.startsWith('nftables') === true,
       usesSelinux: info.SecurityOptions?.includes('name=selinux') === true,

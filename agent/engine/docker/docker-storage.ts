@@ -1,7 +1,7 @@
 /** Lists and removes what takes room on a Docker Engine's disk. Nothing is forced, so the engine refuses what is in use. */
 import type { EngineClient } from '../../../proto/engine/engine-client.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
-import type { EngineStorage, StoredContainer, StoredImage } from '../engine.ts';
+import type { EngineStorage, StoredContainer, StoredContainerDetails, StoredImage } from '../engine.ts';
 
 interface ListedImage {
   Id: string;
@@ -17,6 +17,13 @@ interface ListedContainer {
   ImageID: string;
   State: string;
   Labels?: Record<string, string> | null;
+}
+
+interface InspectedContainer {
+  Created: string;
+  State: { FinishedAt: string };
+  HostConfig: { RestartPolicy?: { Name?: string } | null };
+  Mounts?: { Type: string }[] | null;
 }
 
 export class DockerStorage implements EngineStorage {
@@ -50,11 +57,15 @@ export class DockerStorage implements EngineStorage {
     }));
   }
 
-  async stoppedAtMs(containerId: string): Promise<number> {
-    const { Created, State } = await this.#api.get<{ Created: string; State: { FinishedAt: string } }>(
+  async detailsOf(containerId: string): Promise<StoredContainerDetails> {
+    const { Created, State, HostConfig, Mounts } = await this.#api.get<InspectedContainer>(
       `/containers/${containerId}/json`,
     );
-    return Math.max(Date.parse(Created), Date.parse(State.FinishedAt));
+    return {
+      stoppedAtMs: Math.max(Date.parse(Created), Date.parse(State.FinishedAt)),
+      hasRestartPolicy: (HostConfig.RestartPolicy?.Name || 'no') !== 'no',
+      hasVolumes: (Mounts ?? []).some(({ Type }) => Type !== 'tmpfs'),
+    };
   }
 
   async removeContainer(containerId: string, withVolumes: boolean): Promise<void> {

@@ -164,11 +164,13 @@ export class AttachmentRequests {
     const { clock, log, addressesInUse } = this.#options;
     if (this.#pending.size === 0) return;
     try {
+      // The engine's list may lack a container that is created meanwhile.
+      const seen = new Set([...this.#pending.values()].filter(({ isSeen }) => isSeen));
       const used = await addressesInUse();
       for (const [id, pending] of this.#pending) {
         if (pending.addresses.some((address) => used.has(hostOf(address)))) {
           pending.isSeen = true;
-        } else if (pending.isSeen || clock.monotonicMs() - pending.sinceMs > creationTimeoutMs) {
+        } else if (seen.has(pending) || clock.monotonicMs() - pending.sinceMs > creationTimeoutMs) {
           this.#release(id);
         }
       }

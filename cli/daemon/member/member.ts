@@ -45,6 +45,7 @@ export class Member {
     this.agent = new Agent({
       ...{ identity, engine, clock, random, log, dataDir, runDir, hostname, dockerSocket },
       genericResources: node.genericResources ?? [],
+      daemonPorts: node.daemonPorts ?? [],
       ...agentNetwork(node.hostNetwork, dataPathAddress),
       dataPathAddress,
       managers: remotes,

@@ -18,7 +18,14 @@ import type { AuditTrail } from './audit-trail.ts';
 import { authenticate } from './authentication.ts';
 import { CallerScope } from './caller-scope.ts';
 import { peerOf } from './connections.ts';
-import { mayUseEngine, type Route, refusalOfRight, rightForEngine, routeOf } from './route-rights.ts';
+import {
+  mayUseEngine,
+  missingEngineObject,
+  type Route,
+  refusalOfRight,
+  rightForEngine,
+  routeOf,
+} from './route-rights.ts';
 import { refusalOfTarget } from './target-check.ts';
 
 /** Who handles a request. On a raw connection to the engine, the client could send any further request. */
@@ -76,6 +83,8 @@ export class Access {
     // Without the engine, a task's container on this node is reached as those on other nodes are.
     const isForEngine =
       destination === 'raw-engine' || (destination === 'engine' && (mayUseEngine(user) || !route));
+    const missing = isForEngine && !mayUseEngine(user) ? missingEngineObject(method, path) : undefined;
+    if (missing !== undefined) throw new ShoalError('not-found', missing);
     const engineRight = destination === 'engine' ? rightForEngine(method, path) : 'engine';
     scope.require(
       refusalOfRight(user, isForEngine ? engineRight : (route?.right ?? 'admin'), origin.Request),

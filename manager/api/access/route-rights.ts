@@ -64,6 +64,7 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'GET /nodes/:id': 'view',
   'GET /nodes/:id/trace': 'view-all',
   'GET /nodes/:id/network-difference': 'view-all',
+  'GET /nodes/:id/cleanup-plan': 'admin',
   'POST /nodes/:id/update': 'admin',
   'POST /nodes/:id/promote': 'admin',
   'POST /nodes/:id/prune-images': 'admin',
@@ -179,7 +180,19 @@ const digestPath = /^\/distribution(\/\w[\w.:@-]*)+\/json$/;
 
 /** The right for an ordinary request that is forwarded to the engine. */
 export function rightForEngine(method: string, path: string): Right {
-  return method === 'GET' && digestPath.test(path) ? 'deploy' : 'engine';
+  // The engine only checks a login with the registry; the client stores it.
+  const isLogin = method === 'POST' && path === '/auth';
+  return isLogin || (method === 'GET' && digestPath.test(path)) ? 'deploy' : 'engine';
+}
+
+/**
+ * The 404 for a caller without the engine who inspects one of its objects; undefined for other requests. `docker inspect`
+ * tries these kinds before services, and stops at any other error.
+ */
+export function missingEngineObject(method: string, path: string): string | undefined {
+  const match = /^\/(?:(image|plugin)s\/(.+)\/json|(volume)s\/(.+))$/.exec(path);
+  if (method !== 'GET' || !match) return undefined;
+  return `No such ${match[1] ?? match[3]}: ${match[2] ?? match[4]} (only admins and users with the grant engine see those of the manager's engine)`;
 }
 
 export function mayUseEngine({ Role, Grants }: Caller): boolean {

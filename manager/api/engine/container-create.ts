@@ -28,6 +28,7 @@ export interface EndpointConfig {
   readonly IPAMConfig?: IpamConfig | null;
   readonly Aliases?: readonly string[] | null;
   readonly MacAddress?: string | null;
+  readonly NetworkID?: string;
 }
 
 /** The fields of the body of POST /containers/create that matter here. */
@@ -62,7 +63,7 @@ export async function createContainer(
       await attachAll({ host, engine, body, container, requested, attached });
     }
     if (body === undefined || attached.size === 0) {
-      await proxyRequest(engine, request, response, host.log, bytes);
+      await proxyRequest(engine, request, response, host.log, { body: bytes });
       return;
     }
     const answer = await engine.request({
@@ -152,8 +153,10 @@ export async function attachOne(
 export function endpointConfigFor(network: ContainerNetwork, requested: EndpointConfig): EndpointConfig {
   const bare = network.addresses.map(hostOf);
   const [IPv4Address, IPv6Address] = [bare.find((one) => !isIpv6(one)), bare.find(isIpv6)];
+  // Clients that copy an inspected container send the cluster's id, by which the engine would look for the network.
+  const { NetworkID: _id, ...settings } = requested;
   return {
-    ...requested,
+    ...settings,
     ...(IPv4Address ? { MacAddress: requested.MacAddress || macAddressOf(IPv4Address) } : {}),
     IPAMConfig: { ...(IPv4Address ? { IPv4Address } : {}), ...(IPv6Address ? { IPv6Address } : {}) },
   };

@@ -1,12 +1,13 @@
 /**
  * Forwards requests to the container engine. In: a request as it came. Out: the engine's response. Method, path,
- * headers and body stay unchanged. Nothing is buffered, with backpressure in both directions. When the client
+ * headers and body stay unchanged. Only a response that is translated is buffered; others have backpressure in both directions. When the client
  * disconnects, the request to the engine is aborted. Headers that concern one connection only (RFC 9110, 7.6.1) are
  * not forwarded.
  */
 
 import http, { type IncomingMessage, type ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream';
+import { text as readText } from 'node:stream/consumers';
 import { errorResponse } from '../../../proto/api/http-errors.ts';
 import { type EngineClient, engineUnavailable } from '../../../proto/engine/engine-client.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
@@ -23,14 +24,14 @@ const connectionHeaders: ReadonlySet<string> = new Set([
 
 /**
  * Responds to `request` with the engine's response, or with 503 and the reason when the engine can't be reached.
- * `body` is the request's body when it has been read already.
+ * `body` is the request's body when it has been read already. `translate` changes the text of a successful response.
  */
 export async function proxyRequest(
   engine: EngineClient,
   request: IncomingMessage,
   response: ServerResponse,
   log: Log,
-  body?: Buffer,
+  { body, translate }: { body?: Buffer; translate?: (text: string) => Promise<string> } = {},
 ): Promise<void> {
   let connection: Awaited<ReturnType<EngineClient['connect']>>;
   try {
@@ -50,7 +51,13 @@ export async function proxyRequest(
     createConnection: () => connection,
   });
   whenClosed(response, () => forwarded.destroy());
-  forwarded.once('response', (engineResponse) => sendResponse(engineResponse, request, response));
+  forwarded.once('response', (engineResponse) => {
+    if (!translate || engineResponse.statusCode !== 200)
+      return sendResponse(engineResponse, request, response);
+    sendTranslated(engineResponse, response, translate).catch((error) =>
+      refuseRequest(request, response, engineUnavailable(error)),
+    );
+  });
   forwarded.on('error', (error) => {
     // The engine may respond and close the connection before it has received the whole body.
     if (response.headersSent) return;
@@ -65,6 +72,16 @@ export async function proxyRequest(
   forwarded.flushHeaders();
   if (body === undefined) request.pipe(forwarded);
   else forwarded.end(body);
+}
+
+async function sendTranslated(
+  engineResponse: IncomingMessage,
+  response: ServerResponse,
+  translate: (text: string) => Promise<string>,
+): Promise<void> {
+  const body = await translate(await readText(engineResponse));
+  const headers = forwardedHeaders(engineResponse.rawHeaders, ['content-length', 'transfer-encoding']);
+  response.writeHead(200, [...headers, 'Content-Length', String(Buffer.byteLength(body))]).end(body);
 }
 
 function sendResponse(

@@ -17,7 +17,7 @@ import { removeStack } from '../../stack/removal.ts';
 import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { planOf, removalPlanOf, requirePlan } from '../http/plans.ts';
 import { commitPlanned } from '../http/replanning.ts';
-import { authorOf, idMaker, jsonBody, managedCluster, pathOf, query } from '../http/request.ts';
+import { authorOf, idMaker, jsonBody, managedCluster, pathOf, query, scopeOf } from '../http/request.ts';
 import {
   readConfigSpec,
   readNetworkSpec,
@@ -137,6 +137,7 @@ function deployPlanner(
   const body = readStack(jsonBody(request));
   const compiled = readCompiled(name, body);
   const credentials = registryAuthOf(request);
+  const { caller } = scopeOf(request);
   return (cluster) => {
     const services = compiled.services.map((spec) => {
       const existing = cluster.store.find('service', 'name', spec.Name)[0];
@@ -151,6 +152,7 @@ function deployPlanner(
       {
         prune: body.Prune === true,
         by: authorOf(request, cluster),
+        limitedUser: caller.Stacks.length > 0 ? caller.Name : undefined,
         now: host.clock.now(),
         newId: idMaker(host),
         check: stackObjectChecks(cluster.store, isPreview),

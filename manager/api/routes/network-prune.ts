@@ -4,6 +4,7 @@ import { type EngineClient, engineError } from '../../../proto/engine/engine-cli
 import { type Network, networkIdLabel } from '../../../proto/objects/objects.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
+import { forgetRemovedContainers } from '../engine/container-networks.ts';
 import { forwardRequest } from '../engine/engine-networks.ts';
 import {
   checkFilters,
@@ -50,6 +51,7 @@ async function pruneCluster(
   until: number | undefined,
 ): Promise<string[]> {
   const cluster = await managedCluster(host, request);
+  await forgetRemovedContainers(host, cluster);
   const unused = unusedNetworks(cluster.store, filters, until);
   if (unused.length > 0) {
     await commit(

@@ -12,6 +12,7 @@ import { ingressNetwork } from '../../model/networks/network-attachment.ts';
 import type { View } from '../../model/view.ts';
 import type { ApiHost } from '../api-host.ts';
 import { attachOne, type EndpointConfig, endpointConfigFor } from '../engine/container-create.ts';
+import { forgetRemovedContainers } from '../engine/container-networks.ts';
 import {
   clusterNetworkId,
   clusterNetworkResponse,
@@ -396,6 +397,7 @@ async function removeNetwork(
   }
   const cluster = await managedCluster(host, request);
   if (found.kind === 'local-only') throw new ShoalError('not-found', `network ${input} not found`);
+  await forgetRemovedContainers(host, cluster);
   requireShownPlan(request, () => networkRemoval(found.network));
   requireUnused(cluster.store, found.network);
   await commit(cluster, [{ op: 'remove', kind: 'network', id: found.network.ID }]);

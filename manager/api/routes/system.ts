@@ -10,6 +10,7 @@ import { within } from '../../../proto/runtime/runtime.ts';
 import { minimumMinor } from '../../../proto/runtime/version.ts';
 import type { ApiHost, EngineFacts, ManagedCluster, Membership } from '../api-host.ts';
 import { clusterResponse } from '../http/object-responses.ts';
+import { type RequestScope, scopeOf } from '../http/request.ts';
 
 const engineTimeoutMs = 10_000;
 
@@ -25,8 +26,8 @@ export function systemRoutes(host: ApiHost, engine: EngineClient): Router {
     const [facts] = await Promise.all([engineFacts(host), engine.ping()]);
     response.json(versionResponse(host, engine, facts?.version));
   });
-  routes.get('/info', async (_request, response) => {
-    const [facts, Swarm] = await Promise.all([engineFacts(host), swarmInfo(host)]);
+  routes.get('/info', async (request, response) => {
+    const [facts, Swarm] = await Promise.all([engineFacts(host), swarmInfo(host, scopeOf(request))]);
     const info = infoResponse(host, facts);
     const AddressWarning = host.addressWarning?.();
     if (AddressWarning === undefined) return void response.json({ ...info, Swarm });
@@ -129,7 +130,7 @@ const notInSwarm: SwarmInfo = {
   RemoteManagers: null,
 };
 
-async function swarmInfo(host: ApiHost): Promise<SwarmInfo> {
+async function swarmInfo(host: ApiHost, scope: RequestScope): Promise<SwarmInfo> {
   const membership = host.membership();
   const NodeAddr = membership.kind === 'none' ? '' : host.advertiseAddress();
   switch (membership.kind) {
@@ -162,14 +163,18 @@ async function swarmInfo(host: ApiHost): Promise<SwarmInfo> {
         RemoteManagers: membership.managers,
       };
     case 'manager':
-      return managerInfo(membership.cluster, NodeAddr);
+      return managerInfo(membership.cluster, NodeAddr, scope);
     default:
       return assertNever(membership);
   }
 }
 
 /** A manager without a quorum reports its own state only, with the error in place of the cluster's. */
-async function managerInfo(cluster: ManagedCluster, NodeAddr: string): Promise<SwarmInfo> {
+async function managerInfo(
+  cluster: ManagedCluster,
+  NodeAddr: string,
+  scope: RequestScope,
+): Promise<SwarmInfo> {
   const base: SwarmInfo = {
     NodeID: cluster.nodeId,
     NodeAddr,
@@ -183,7 +188,7 @@ async function managerInfo(cluster: ManagedCluster, NodeAddr: string): Promise<S
   } catch (error) {
     return { ...base, Error: messageOf(error) };
   }
-  const object = cluster.store.cluster();
+  const object = scope.restrict(cluster).store.cluster();
   return {
     ...base,
     Nodes: cluster.store.count('node'),

@@ -12,10 +12,7 @@ import {
   type ServiceSpec,
   stackLabel,
   type Task,
-  type Volume,
 } from '../../../proto/objects/objects.ts';
-import { serviceOption } from '../../../proto/options/service-options.ts';
-import { withoutOldCopySuffix } from '../../../proto/volumes/copy-names.ts';
 import type { Change } from '../change.ts';
 import { imagesFor, revisionsWith } from '../images/image-use.ts';
 import { networkOfTarget } from '../networks/network-attachment.ts';
@@ -23,9 +20,10 @@ import { withoutNumber } from '../services/config-secret-versions.ts';
 import { referencesOf } from '../services/object-references.ts';
 import { type AnyObject, type Kind, nameOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
-import { usersOf } from '../volumes/users.ts';
 import { hostAccessOfNetwork, hostAccessOfService, type Need } from './grants.ts';
 import { grantFor, hasStack, outsideOfStacks, stackOf, stackOfName } from './ownership.ts';
+import { refusalOfNames } from './service-names.ts';
+import { volumeNeeds } from './volume-rights.ts';
 
 /** The object before and after a change; undefined where it does not exist. */
 export function statesOf(view: View, change: Change): Record<'before' | 'after', AnyObject | undefined> {
@@ -40,7 +38,7 @@ export function refusalOfChanges(view: View, caller: Caller, changes: readonly C
   // A revision comes with the change of its service, about which the message is clearer.
   const inOrder = changes.toSorted((a, b) => Number(a.kind === 'revision') - Number(b.kind === 'revision'));
   for (const change of inOrder) {
-    const refusal = refusalOfChange(view, caller, change);
+    const refusal = refusalOfChange(view, caller, change, changes);
     if (refusal !== undefined) return refusal;
   }
   return undefined;
@@ -81,7 +79,12 @@ export function missingGrant(
   return `${what} ${reasons}; user ${Name} has no grant for that. An admin can allow it: shoal user update ${Name} ${flags}`;
 }
 
-function refusalOfChange(view: View, caller: Caller, change: Change): string | undefined {
+function refusalOfChange(
+  view: View,
+  caller: Caller,
+  change: Change,
+  all: readonly Change[],
+): string | undefined {
   const { kind } = change;
   if (caller.Role === 'view') return needsRole(caller, `changing a ${kind}`, 'deploy');
   if (!tables[kind].access.stackOf) return needsRole(caller, `changing a ${kind}`, 'admin');
@@ -101,8 +104,12 @@ function refusalOfChange(view: View, caller: Caller, change: Change): string | u
   if (refusal !== undefined) return refusal;
   if (kind === 'service') {
     const { Spec } = after as Service;
+    const present = (before as Service | undefined)?.Spec;
     return (
       refusalOfService(view, caller, Spec) ??
+      // Otherwise a user could take over an admin's service, with its name and traffic, by removing what needs the grant.
+      (present && missingGrant(caller, `service ${name}`, needsOf(view, caller, present))) ??
+      refusalOfNames(view, caller, { present, spec: Spec, changes: all }) ??
       refusalOfImage(view, caller, Spec) ??
       refusalOfCredentials(before as Service | undefined, Spec)
     );
@@ -122,21 +129,10 @@ function refusalOfName(view: View, caller: Caller, kind: Kind, name: string): st
 }
 
 function refusalOfService(view: View, caller: Caller, spec: ServiceSpec): string | undefined {
-  const { ContainerSpec, Networks = [] } = spec.TaskTemplate;
+  const { ContainerSpec } = spec.TaskTemplate;
   const labelled = ContainerSpec.Labels?.[stackLabel];
   if (labelled && !hasStack(caller, labelled))
     return outsideOfStacks(caller, `the containers of service ${spec.Name}`, labelled);
-  // An alias takes a service's traffic, a dependency delays its drain, and autoscaling sends it requests.
-  const names = [
-    ...Networks.flatMap(({ Aliases = [] }) => Aliases),
-    ...serviceOption(spec.Labels, 'dependsOn').map(({ service }) => service),
-    serviceOption(spec.Labels, 'autoscale.source') ?? '',
-  ];
-  for (const name of names) {
-    const stack = stackOfName(view, name) ?? stackOfName(view, name.toLowerCase().replace(/^tasks\./, ''));
-    if (stack !== undefined && !hasStack(caller, stack))
-      return outsideOfStacks(caller, `the name ${name} in service ${spec.Name}`, stack);
-  }
   return missingGrant(caller, `service ${spec.Name}`, needsOf(view, caller, spec));
 }
 
@@ -173,46 +169,7 @@ function needsOf(view: View, caller: Caller, spec: ServiceSpec): Need[] {
     if (!object || hasStack(caller, stackOf(view, kind, object))) return [];
     return [[grantFor(kind, object.Spec.Name), `uses ${kind} ${object.Spec.Name} from outside of its stack`]];
   });
-  const volumes = volumesOf(spec)
-    .filter((source) => !isOwnVolume(view, caller, spec, source))
-    .map((source): Need => [grantFor('volume', source), `uses volume ${source} from outside of its stack`]);
-  return [...hostAccessOfService(spec), ...objects, ...volumes];
-}
-
-function volumesOf(spec: ServiceSpec): string[] {
-  return (spec.TaskTemplate.ContainerSpec.Mounts ?? []).flatMap(({ Type, Source }) =>
-    Type === 'volume' && Source ? [Source] : [],
-  );
-}
-
-/** A volume is the caller's when its name says so, and neither a record nor other stacks' services say otherwise. */
-function isOwnVolume(view: View, caller: Caller, spec: ServiceSpec, source: string): boolean {
-  if (caller.Stacks.length === 0) return true;
-  const name = source
-    .replace(/\{\{\s*\.Service\.Name\s*\}\}/g, spec.Name)
-    .replace(/\{\{\s*\.(Task\.(Slot|ID)|Node\.(ID|Hostname))\s*\}\}(?!.*_)/g, '');
-  // Other templates could yield any name.
-  if (name.includes('{{') || !hasStack(caller, stackOfName(view, name))) return false;
-  const isOwn = (service: Service) => hasStack(caller, stackOf(view, 'service', service));
-  const users = view.list('service').filter(({ Spec }) => volumesOf(Spec).includes(name));
-  if (users.length > 0 && !users.some(isOwn)) return false;
-  // A record outlives the services of its stack. What an admin has given to one of the caller's services stays usable.
-  return recordsOfSource(view, spec, source).every(
-    (volume) =>
-      hasStack(caller, stackOf(view, 'volume', volume)) ||
-      usersOf(view, volume.Spec.Name).some(({ service }) => isOwn(service)),
-  );
-}
-
-/** The records whose names a mount's source may have in some task, or of which it is an old copy. */
-function recordsOfSource(view: View, spec: ServiceSpec, source: string): Volume[] {
-  const named = source.replace(/\{\{\s*\.Service\.Name\s*\}\}/g, spec.Name);
-  if (!named.includes('{{'))
-    return [named, withoutOldCopySuffix(named)].flatMap((name) => view.find('volume', 'name', name));
-  const parts = named.split(/(\{\{.*?\}\})/).map((part) => {
-    if (!part.startsWith('{{')) return part.replace(/\W/g, '\\$&');
-    return part.includes('.Task.Slot') ? '\\d+' : '[^_]+';
-  });
-  const pattern = new RegExp(`^${parts.join('')}$`);
-  return view.list('volume').filter(({ Spec }) => pattern.test(Spec.Name));
+  if (caller.Stacks.length > 0 && spec.TaskTemplate.Networks?.some(({ Target }) => Target === 'bridge'))
+    objects.push([grantFor('network', 'bridge'), 'uses the engines’ network bridge']);
+  return [...hostAccessOfService(view, spec), ...objects, ...volumeNeeds(view, caller, spec)];
 }

@@ -1,7 +1,10 @@
 /** Grants: what a user with the role `deploy` may do beyond the own stacks, and which of them a spec needs. */
 import { hostGrants, sharedKinds } from '../../../proto/objects/access.ts';
+import { daemonPortsLabel } from '../../../proto/objects/node-labels.ts';
 import type { Mount, NetworkSpec, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { usualHostPorts } from '../../../proto/options/ports.ts';
 import { grantsFor, privilegesOf } from '../../../proto/options/privilege-grants.ts';
+import type { View } from '../view.ts';
 
 type HostGrant = (typeof hostGrants)[number];
 
@@ -22,14 +25,12 @@ const defaultCapability =
   /^(CAP_)?(AUDIT_WRITE|CHOWN|DAC_OVERRIDE|FOWNER|FSETID|KILL|MKNOD|NET_BIND_SERVICE|NET_RAW|SETFCAP|SETGID|SETPCAP|SETUID|SYS_CHROOT)$/i;
 /** The other drivers connect from the host to any address or socket. */
 const localLogDrivers = ['', 'json-file', 'journald', 'local', 'none'];
-/** Of ssh, the API, the cluster, vxlan, stock engines and metrics. */
-const hostPorts = [22, 2375, 2376, 2377, 4789, 7946, 9323];
 /** Agents take these labels of containers and networks for their own. */
 const reservedLabel = /^(com\.docker\.swarm\.|shoal\.(?!simulated\.))/;
 const plainNetworkOptions = ['encrypted', 'com.docker.network.driver.mtu'];
 
 /** The access to hosts that the tasks of a service get. */
-export function hostAccessOfService(spec: ServiceSpec): Need[] {
+export function hostAccessOfService(view: View, spec: ServiceSpec): Need[] {
   const { ContainerSpec, LogDriver, Networks = [] } = spec.TaskTemplate;
   const { Mounts = [], CapabilityAdd = [], Privileges = {}, OomScoreAdj = 0, Labels = {} } = ContainerSpec;
   const options = grantsFor(privilegesOf(spec.Labels) ?? {});
@@ -38,7 +39,9 @@ export function hostAccessOfService(spec: ServiceSpec): Need[] {
     (name) => name !== 'NoNewPrivileges' && !isDefault(Privileges[name]),
   );
   const label = Object.keys(Labels).find((name) => reservedLabel.test(name));
-  const port = spec.EndpointSpec?.Ports?.find(({ PublishedPort = 0 }) => hostPorts.includes(PublishedPort));
+  const port = spec.EndpointSpec?.Ports?.find(
+    ({ PublishedPort }) => PublishedPort && isHostPort(view, PublishedPort),
+  );
   return [
     ...Mounts.flatMap(hostAccessOfMount),
     ...when(options.length > 0, 'privileges', `asks for ${options.join(', ')}`),
@@ -58,6 +61,18 @@ export function hostAccessOfService(spec: ServiceSpec): Need[] {
       `uses the log driver ${LogDriver?.Name}`,
     ),
   ];
+}
+
+/** A published port gets the connections to all addresses of every node, so it would replace any daemon's listener. */
+function isHostPort(view: View, port: number): boolean {
+  if (usualHostPorts.includes(port) || view.cluster()?.DataPathPort === port) return true;
+  return view
+    .list('node')
+    .some(
+      ({ ManagerStatus, Description }) =>
+        ManagerStatus?.Addr.endsWith(`:${port}`) ||
+        Description.Engine.Labels[daemonPortsLabel]?.split(',').includes(String(port)),
+    );
 }
 
 function isDefault(settings: unknown): boolean {

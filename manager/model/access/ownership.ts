@@ -7,6 +7,7 @@ import { withoutNumber } from '../services/config-secret-versions.ts';
 import { type Kind, type ObjectOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
 import { volumeNamed } from '../volumes/claims.ts';
+import { copyOn } from '../volumes/copies.ts';
 import { usersOf } from '../volumes/users.ts';
 import { findUser } from './users.ts';
 
@@ -40,14 +41,15 @@ export function stackOfName(view: View, name: string): string | undefined {
 }
 
 /**
- * The stack of the volume with a name. Without a record, it is the stack that the name is reserved for, or else that
- * of the first service that mounts it.
+ * The stack of the volume with a name. Without a record, it is the stack that a node created it for, the stack that
+ * the name is reserved for, or else that of the first service that mounts it.
  */
 export function stackOfVolume(view: View, name: string): string | undefined {
   const volume = volumeNamed(view, name) ?? volumeNamed(view, withoutOldCopySuffix(name));
   if (volume) return stackOf(view, 'volume', volume);
   const [user] = usersOf(view, name);
-  return stackOfName(view, name) ?? (user && stackOf(view, 'service', user.service));
+  const copy = copyOn(view.find('node', 'volume', name)[0], name);
+  return copy?.Stack ?? stackOfName(view, name) ?? (user && stackOf(view, 'service', user.service));
 }
 
 /** The refusal for `what`, which is of `stack` and not the caller's. `grant` would allow it, if one would. */
@@ -63,6 +65,6 @@ export function outsideOfStacks(
   const flag = grant ? `--grant-add ${grant}` : stack && `--stack-add ${stack}`;
   const remedy = flag
     ? `An admin can allow it: shoal user update ${Name} ${flag}`
-    : `Objects belong to a stack by the label ${stackLabel}`;
+    : `Objects belong to a stack by a label: create yours with --label ${stackLabel}=${Stacks[0]}`;
   return `user ${Name} has no access to ${what}${where}, only to ${own}. ${remedy}`;
 }

@@ -1,6 +1,7 @@
 /** The stored kinds that belong to the whole cluster: its own object, its nodes and its users. */
-import type { StoredUser } from '../../../proto/objects/access.ts';
+import { hiddenToken, type StoredUser } from '../../../proto/objects/access.ts';
 import type { Cluster, ClusterNode } from '../../../proto/objects/objects.ts';
+import { redactedDriver } from '../services/redaction.ts';
 import { valueDifferences } from '../services/spec-diff.ts';
 import { type Attributes, by, changed, isSame, type StoredKind, some, specDifferences } from './kind.ts';
 
@@ -12,14 +13,28 @@ export const cluster: StoredKind<Cluster> = {
     seenBy: 'view',
     stackOf: false,
     redacted: ({ Users: _users, ...shown }) => ({
-      ...shown,
-      JoinTokens: { Worker: '', Manager: '' },
+      ...withoutLogOptions(shown),
+      JoinTokens: { Worker: hiddenToken, Manager: hiddenToken },
       Private: { CaKeyPem: '', NetworkKeys: [] },
     }),
   },
   events: false,
-  audit: (before, after) => [...specDifferences(before, after), ...changedKeys(before ?? after, after)],
+  audit: (before, after) => [
+    ...specDifferences(before && withoutLogOptions(before), withoutLogOptions(after, before)),
+    ...changedKeys(before ?? after, after),
+  ],
 };
+
+/** Hides the options of the default log driver, which may have a token. Those that differ from `before` are marked. */
+function withoutLogOptions(cluster: Cluster, before = cluster): Cluster {
+  const { LogDriver } = cluster.Spec.TaskDefaults;
+  if (!LogDriver) return cluster;
+  const known = Object.entries(before.Spec.TaskDefaults.LogDriver?.Options ?? {}).map((pair) =>
+    pair.join('='),
+  );
+  const shown = redactedDriver(LogDriver, (pair) => (known.includes(pair) ? '(hidden)' : '(new value)'));
+  return { ...cluster, Spec: { ...cluster.Spec, TaskDefaults: { LogDriver: shown } } };
+}
 
 function changedKeys(before: Cluster, after: Cluster): string[] {
   return [

@@ -7,24 +7,37 @@ const hidden = '(hidden)';
 /** What is shown in place of the value in NAME=VALUE. */
 type Hide = (pair: string) => string;
 
+function redactedOptions(options: Record<string, string>, hide: Hide): Record<string, string> {
+  return Object.fromEntries(Object.entries(options).map(([key, value]) => [key, hide(`${key}=${value}`)]));
+}
+
+export function redactedDriver({ Name, Options }: Driver, hide: Hide = () => hidden): Driver {
+  return { Name, ...(Options && { Options: redactedOptions(Options, hide) }) };
+}
+
 /** Replaces the values of variables and of drivers' options. */
 export function redactedSpec(spec: ServiceSpec, hide: Hide = () => hidden): ServiceSpec {
-  const driver = ({ Name, Options }: Driver): Driver => {
-    const pairs = Object.entries(Options ?? {}).map(([key, value]) => [key, hide(`${key}=${value}`)]);
-    return { Name, ...(Options && { Options: Object.fromEntries(pairs) }) };
-  };
-  const { LogDriver } = spec.TaskTemplate;
+  const { LogDriver, Networks } = spec.TaskTemplate;
   const { PullOptions: _credentials, ...ContainerSpec } = spec.TaskTemplate.ContainerSpec;
   ContainerSpec.Env &&= ContainerSpec.Env.map((pair) => pair.replace(/=.*/s, `=${hide(pair)}`));
   ContainerSpec.Mounts &&= ContainerSpec.Mounts.map((mount) => {
     const config = mount.VolumeOptions?.DriverConfig;
     return config
-      ? { ...mount, VolumeOptions: { ...mount.VolumeOptions, DriverConfig: driver(config) } }
+      ? { ...mount, VolumeOptions: { ...mount.VolumeOptions, DriverConfig: redactedDriver(config, hide) } }
       : mount;
   });
   return {
     ...spec,
-    TaskTemplate: { ...spec.TaskTemplate, ContainerSpec, ...(LogDriver && { LogDriver: driver(LogDriver) }) },
+    TaskTemplate: {
+      ...spec.TaskTemplate,
+      ContainerSpec,
+      ...(LogDriver && { LogDriver: redactedDriver(LogDriver, hide) }),
+      ...(Networks && {
+        Networks: Networks.map((one) =>
+          one.DriverOpts ? { ...one, DriverOpts: redactedOptions(one.DriverOpts, hide) } : one,
+        ),
+      }),
+    },
   };
 }
 
@@ -47,7 +60,7 @@ export function redactedService(service: Service): Service {
   // A record is plain text, in which the end of a value can't be found.
   const History = (Private.History ?? []).map((record) => ({
     ...record,
-    What: record.What.replace(/\b(Env|LogDriver|Mounts)\b.*/s, `$1: ${hidden}`),
+    What: record.What.replace(/\b(Env|LogDriver|Mounts|Networks(?=.*DriverOpts))\b.*/s, `$1: ${hidden}`),
   }));
   return {
     ...service,

@@ -1,14 +1,62 @@
 import assert from 'node:assert/strict';
 import { fullnessOf } from '../../../agent/engine/disk-fullness.ts';
+import { directoriesOf } from '../../../agent/engine/docker/docker-directories.ts';
 
 describe('agent: the fullness of the engine’s disk', () => {
   it('is said in steps, which are left later than they are reached', () => {
     let said: string | undefined;
     const steps = [50, 85, 86, 84, 82, 91, 89, 96, 94, 92, 40].map((used) => {
-      said = fullnessOf({ path: '/d', usedShare: used / 100 }, said);
+      said = fullnessOf([{ path: '/d', usedShare: used / 100 }], said);
       return Number(/(\d+) %/.exec(said ?? '')?.[1] ?? 0);
     });
     assert.deepEqual(steps, [0, 0, 85, 85, 0, 90, 90, 95, 95, 90, 0]);
-    assert.equal(fullnessOf(undefined, said), undefined);
+    assert.equal(fullnessOf([], said), undefined);
   });
+
+  it('names the fullest directory, and counts inodes', () => {
+    const root = { path: '/docker', usedShare: 0.86 };
+    const images = { path: '/containerd', usedShare: 0.1, usedInodeShare: 0.97 };
+    assert.equal(
+      fullnessOf([root, images], undefined),
+      'the disk of /containerd has used more than 95 % of its inodes',
+    );
+    assert.equal(
+      fullnessOf([root, { ...images, usedInodeShare: 0.87 }], undefined),
+      'the disk of /docker is more than 85 % full',
+    );
+  });
+});
+
+describe('agent: the directory of an engine’s images', () => {
+  const store = { DriverStatus: [['driver-type', 'io.containerd.snapshotter.v1']] };
+  const system = { ...store, Containerd: { Address: '/run/containerd/containerd.sock' } };
+  const config = '/etc/containerd/config.toml';
+  const table: [what: string, info: object, files: Record<string, string>, images: string][] = [
+    [
+      'the classic store',
+      { DriverStatus: [['Supports d_type', 'true']] },
+      { [config]: 'root = "/c"' },
+      '/docker',
+    ],
+    ['the system’s containerd', system, { [config]: "version = 2\nroot = '/c' # moved" }, '/c'],
+    [
+      'default settings',
+      system,
+      { [config]: '#root = "/a"\n[plugins.x]\n  root = "/b"' },
+      '/var/lib/containerd',
+    ],
+    ['no settings', system, {}, '/var/lib/containerd'],
+    [
+      'the engine’s own containerd',
+      store,
+      { [config]: 'root = "/c"', '/run/docker/containerd/containerd.toml': 'root = "/own"' },
+      '/own',
+    ],
+  ];
+  for (const [what, info, files, images] of table) {
+    it(`is ${images} with ${what}`, async () => {
+      const found = await directoriesOf({ DockerRootDir: '/docker', ...info }, async (path) => files[path]);
+      assert.deepEqual(found, { root: '/docker', images });
+    });
+  }
 });

@@ -3,7 +3,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { nodeIdLabel, taskIdLabel } from '../../../agent/engine/container-spec.ts';
+import type { DiskUse } from '../../../agent/engine/disk-fullness.ts';
 import { Cleaner, type CleanerOptions } from '../../../agent/maintenance/cleaner.ts';
+import { planCleanup } from '../../../agent/maintenance/cleanup-rules.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 
@@ -12,12 +14,14 @@ describe('the cleaner of a node', () => {
   let clock: VirtualClock;
   let cleaner: Cleaner;
   let removed: string[];
+  let disk: DiskUse | undefined;
   let needed: CleanerOptions['needed'];
 
   beforeEach(() => {
     directory = mkdtempSync(join(tmpdir(), 'shoal-cleaner-'));
     clock = new VirtualClock();
     removed = [];
+    disk = { path: '/images', usedShare: 1 };
     needed = async () => ({});
     const startMs = clock.now();
     const task = (id: string, node: string) => ({
@@ -31,11 +35,12 @@ describe('the cleaner of a node', () => {
       storage: {
         images: async () => ['a', 'b'].map((id) => ({ id, parentId: '', tags: [], digests: [], labels: {} })),
         containers: async () => [task('task', 'self'), task('foreign', 'other')],
-        stoppedAtMs: async () => startMs,
+        detailsOf: async () => ({ stoppedAtMs: startMs, hasRestartPolicy: false, hasVolumes: true }),
         removeContainer: async (id) => void removed.push(id),
         removeImage: async ({ id }) => void removed.push(id),
       },
-      disk: async () => ({ path: '/', usedShare: 1 }),
+      directory: () => '/images',
+      diskUseOf: async () => disk,
       needed: (items) => needed(items),
       nodeId: () => 'self',
       file: join(directory, 'ages'),
@@ -78,4 +83,81 @@ describe('the cleaner of a node', () => {
     needed = () => Promise.reject(new Error('no leader'));
     assert.deepEqual(await clean(), []);
   });
+
+  it('reports a disk that it can’t measure, and removes nothing for it', async () => {
+    disk = undefined;
+    assert.equal(await cleaner.unmeasuredDirectory(), undefined);
+    await clock.run(3_600_000);
+    await cleaner.follow({ min_free_percent: 99 });
+    assert.equal(await cleaner.unmeasuredDirectory(), '/images');
+    assert.deepEqual(await cleaner.plan({ min_free_percent: 99 }), {
+      Items: [],
+      Disk: { Path: '/images', FreePercent: undefined },
+    });
+    assert.deepEqual(removed, []);
+  });
+
+  it('plans what the next cleanup removes, and removes nothing', async () => {
+    await clean();
+    const { Items } = await cleaner.plan({ after_ms: 60_000 });
+    assert.deepEqual(removed, []);
+    const due = Items.filter((item) => item.Rule === 'after' && item.InMs === 0).map(({ Name }) => Name);
+    assert.deepEqual(due.sort(), await clean());
+    assert.equal(due.length, 3);
+  });
+});
+
+describe('the plan of a cleanup', () => {
+  const hourMs = 3_600_000;
+  const image = (id: string, parentId = '') => ({ id, parentId, tags: [], digests: [], labels: {} });
+  const container = (name: string, more: object = {}) => ({
+    ...{ id: name, name, imageId: `of-${name}`, isStopped: true, labels: {} },
+    ...{ stoppedAtMs: 0, hasRestartPolicy: false, hasVolumes: false, ...more },
+  });
+  const stopped = [
+    container('plain'),
+    container('restarts', { hasRestartPolicy: true }),
+    container('data', { hasVolumes: true }),
+    container('composed', { labels: { 'com.docker.compose.project': 'p' } }),
+  ];
+  const images = [
+    image('base'),
+    image('of-plain', 'base'),
+    image('held'),
+    image('of-data', 'held'),
+    image('old'),
+  ];
+  const plan = (policy: object, usedShare: number) => {
+    const state = { images, containers: stopped, stopped, needed: new Set<string>(), nodeId: 'self' };
+    const items = planCleanup(policy, {
+      ...state,
+      nowMs: hourMs,
+      unusedSince: { old: 0 },
+      disk: { path: '/', usedShare },
+    });
+    return items.map(
+      (item) =>
+        `${item.Name} ${item.Rule} ${item.Rule === 'keep' ? item.Reason : (item.InMs ?? NaN) / 60_000}`,
+    );
+  };
+  const kept = [
+    'restarts keep has a restart policy',
+    'data keep has volumes',
+    'composed keep belongs to a Compose project',
+  ];
+  const table: [what: string, policy: object, usedShare: number, rule: string, minutes: number[]][] = [
+    ['by age', { after_ms: 2 * hourMs, min_free_percent: 20 }, 0.5, 'after', [60, 180, 180, 60]],
+    ['on a full disk', { after_ms: 2 * hourMs, min_free_percent: 20 }, 0.9, 'min-free', [0, 10, 10, 0]],
+    ['on a disk with room', { min_free_percent: 20 }, 0.5, 'min-free', [NaN, NaN, NaN, NaN]],
+  ];
+  for (const [what, policy, usedShare, rule, minutes] of table) {
+    it(`has images after their containers and children ${what}`, () => {
+      const [plain, ...others] = ['plain', 'base', 'of-plain', 'old'].map(
+        (name, at) => `${name} ${rule} ${minutes[at]}`,
+      );
+      assert.deepEqual(plan(policy, usedShare), [plain, ...kept, ...others]);
+    });
+  }
+
+  it('is empty without a policy', () => assert.deepEqual(plan({}, 0.99), []));
 });

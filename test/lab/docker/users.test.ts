@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { runningTasks } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
+import { registry, startRegistry } from '../maintenance/registry.ts';
 
 describe('lab: users on another host', function () {
   this.timeout(300_000);
@@ -18,7 +19,9 @@ describe('lab: users on another host', function () {
     lab = await Lab.up(2, 'shoal-lab-users');
     await lab.allow(2376);
     manager = lab.host(1);
-    await manager.startShoald({ flags: ['--host', 'tcp://0.0.0.0:2376'] });
+    await manager.startShoald({
+      flags: ['--host', 'tcp://0.0.0.0:2376', '--dashboard-addr', '127.0.0.1:8443'],
+    });
     await manager.shoal('swarm', 'init', '--advertise-addr', manager.address);
     for (const [name, rights] of Object.entries({ ci: 'deploy --stack shop', operator: 'admin' })) {
       const file = join(manager.dataDir, `${name}.dockercontext`);
@@ -39,6 +42,26 @@ describe('lab: users on another host', function () {
     assert.match(
       (await manager.shoal('audit', '--user', 'ci')).stdout,
       /create exec shop_web\.1\n +program: cat/,
+    );
+  });
+
+  it('inspect their services and log in to a registry, but get no join token', async () => {
+    assert.equal(await docker("--context ci inspect -f '{{.Spec.Name}}' shop_web"), 'shop_web');
+    await assert.rejects(docker('--context ci inspect shop_none'), /no such object: shop_none/i);
+    await assert.rejects(docker('--context ci image inspect busybox:lab'), /No such image.*grant engine/);
+    await startRegistry(manager);
+    // Only the manager's engine reaches this registry.
+    const login = () => docker(`--context ci login -u ci --password-stdin ${registry}`, 'password');
+    assert.match(await waitFor('the login', 30_000, login), /Login Succeeded/);
+    assert.match(await docker('--context ci swarm join-token manager'), /only admins can read join tokens/);
+  });
+
+  it("can't publish a port that a daemon listens on", async () => {
+    const create =
+      'service create -d --no-resolve-image --label com.docker.stack.namespace=shop --name shop_port';
+    await assert.rejects(
+      docker(`--context ci ${create} -p 8443:80 busybox:lab`),
+      /port 8443, which is reserved/,
     );
   });
 

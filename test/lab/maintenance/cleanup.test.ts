@@ -2,11 +2,13 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { clientOf, formCluster, tasksOf } from '../cluster.ts';
+import type { HostChecks } from '../../../proto/objects/host-checks.ts';
+import { engineDiskLabel } from '../../../proto/objects/node-labels.ts';
+import { clientOf, formCluster, nodesSeenBy, tasksOf } from '../cluster.ts';
 import { library, ownClock } from '../fault-run/daemons.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, waitForRunning } from '../requests.ts';
-import { addImage, setClock, useSmallDisk } from './host-faults.ts';
+import { addImage, containerdDirectory, fillDisk, setClock, useSmallDisk } from './host-faults.ts';
 import { digests, registry, startRegistry } from './registry.ts';
 
 describe('lab: the cleanup policy', function () {
@@ -46,7 +48,7 @@ describe('lab: the cleanup policy', function () {
   it('removes by age, but nothing that a service, a rollback or a container needs', async () => {
     const run = (name: string, ...rest: string[]) =>
       host.engine('run', '--name', name, '--network', 'none', ...rest);
-    await run('ended', '-v', '/data', 'busybox:lab', 'true');
+    await run('ended', 'busybox:lab', 'true');
     for (const tag of ['app:1', 'app:2', 'app:3', 'old:1'])
       await host.engine('commit', '-m', tag, 'ended', tag);
     await host.engine('tag', 'old:1', 'other/name:1');
@@ -55,17 +57,37 @@ describe('lab: the cleanup policy', function () {
     await host.engine('commit', '-c', 'LABEL shoal.cleanup=keep', 'ended', 'kept:1');
     await run('kept', '--label', 'shoal.cleanup=keep', 'busybox:lab', 'true');
     await run('running', '-d', ...idle);
+    await host.engine('commit', '-m', 'data', 'ended', 'data:1');
+    await host.engine('create', '--name', 'data', '-v', '/data', 'data:1', 'true');
+    await host.engine('create', '--name', 'restarts', '--restart', 'unless-stopped', ...idle);
+    await host.engine('create', '--name', 'composed', '-l', 'com.docker.compose.project=p', ...idle);
     const volumes = await lines('volume', 'ls', '-q');
     await create(host, 'app', '--replicas', '0', 'docker.io/library/app:1', ...idle.slice(1));
     for (const image of ['app:2', 'app:3'])
       await host.shoal('service', 'update', '-d', '--image', image, 'app');
     await create(host, 'job', '--mode', 'replicated-job', 'busybox:lab', 'true');
-    await become(containers, ['ended', 'job', 'kept', 'of-old', 'running']);
+    const all = ['composed', 'data', 'ended', 'job', 'kept', 'of-old', 'restarts', 'running'];
+    await become(containers, all);
+
+    assert.match(
+      (await update('--dry-run')).stdout,
+      /^h1: the disk of .*docker is \d+ % free\n {2}nothing would be/,
+    );
+    const { stdout } = await update('--dry-run', '--cleanup-after', '1s');
+    const planned = (pattern: RegExp) => [...stdout.matchAll(pattern)].map(([, name]) => name).sort();
+    assert.deepEqual(planned(/image (\S+): would be removed in/g), ['old:1', 'old:child'], stdout);
+    assert.match(stdout, /container ended: would be removed now/);
+    assert.deepEqual(planned(/container (\w+): kept/g), ['composed', 'data', 'kept', 'restarts']);
+    await assert.rejects(update('--dry-run', '--cleanup-after', '7d'), /must be a duration/);
+    await assert.rejects(update('--dry-run', '--autolock'), /only shows the cleanup policy/);
+    assert.doesNotMatch((await host.shoal('info', '--format', 'json')).stdout, /shoal\.cleanup\.after/);
+    assert.deepEqual(await containers(), all);
 
     await update('--cleanup-after', '1s');
-    await become(containers, ['kept', 'running']);
-    await become(images, ['app:1', 'app:2', 'app:3', 'busybox:lab', 'kept:1']);
+    await become(containers, ['composed', 'data', 'kept', 'restarts', 'running']);
+    await become(images, ['app:1', 'app:2', 'app:3', 'busybox:lab', 'data:1', 'kept:1']);
     assert.deepEqual(await lines('volume', 'ls', '-q'), volumes);
+    await host.engine('rm', 'data');
     await host.shoal('service', 'rollback', '-d', 'app');
     await host.shoal('service', 'scale', '-d', 'app=1');
     await waitForRunning(host, 'app', 1);
@@ -115,5 +137,38 @@ describe('lab: the cleanup policy', function () {
     // This request waits for the end of the running cleanup.
     await clientOf(host).post('/nodes/h1/prune-images', undefined);
     assert.deepEqual(await images(), left);
+  });
+});
+
+describe('lab: a disk of its own for containerd’s images', function () {
+  this.timeout(300_000);
+  let lab: Lab;
+
+  after(() => lab?.down());
+
+  it('is the one that the node’s label, the checks and the cleanup policy measure', async function () {
+    if (labMissing()) return this.skip();
+    lab = await Lab.up(1, 'shoal-cleanup-containerd', { LAB_IMAGE_STORE: 'containerd' });
+    const host = lab.host(1);
+    const directory = containerdDirectory(host);
+    await useSmallDisk(lab, host, directory);
+    await formCluster(lab, 1);
+    const labelBecomes = (text: string | undefined) =>
+      waitFor('the label', 15_000, async () => {
+        assert.equal((await nodesSeenBy(host))[0]?.Description.Engine.Labels[engineDiskLabel], text);
+        return true;
+      });
+    const free = await fillDisk(host, directory);
+    await labelBecomes(`the disk of ${directory} is more than 95 % full`);
+    const { Hosts } = await clientOf(host).get<HostChecks>('/swarm/checks');
+    const withImages = Hosts[0]?.Disks?.filter(({ HasImages }) => HasImages);
+    assert.deepEqual(
+      withImages?.map(({ Path, UsedShare }) => [Path, UsedShare > 0.95]),
+      [[directory, true]],
+    );
+    const { stdout } = await host.shoal('swarm', 'update', '--dry-run', '--cleanup-min-free', '10%');
+    assert.match(stdout, /image busybox:lab: would be removed in 10m.*unless enough space is free/);
+    await free();
+    await labelBecomes(undefined);
   });
 });

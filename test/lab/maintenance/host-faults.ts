@@ -1,4 +1,5 @@
 /** Gives one host of the lab a wrong clock, a small disk or other faults, without changing the machine. */
+import assert from 'node:assert/strict';
 import { mkdirSync, renameSync, writeFileSync } from 'node:fs';
 import { connect, createServer, type Server } from 'node:net';
 import { join } from 'node:path';
@@ -15,16 +16,40 @@ export function engineDirectory(host: LabHost): string {
   return join(host.dataDir, '..', 'docker');
 }
 
-/** Restarts the engine on a disk of 100 MB. */
-export async function useSmallDisk(lab: Lab, host: LabHost): Promise<void> {
+/** The root of the engine's own containerd, which has the images on hosts in LAB_CONTAINERD_HOSTS. */
+export function containerdDirectory(host: LabHost): string {
+  return join(engineDirectory(host), 'containerd', 'daemon');
+}
+
+/** Restarts the engine with a disk of 100 MB for `directory`. */
+export async function useSmallDisk(
+  lab: Lab,
+  host: LabHost,
+  directory = engineDirectory(host),
+): Promise<void> {
   await host.exec(
     'sh',
     '-c',
     'pid=$(cat /run/docker.pid); kill $pid; while kill -0 $pid; do sleep 0.1; done',
   );
-  await host.exec('mount', '-t', 'tmpfs', '-o', 'size=100m', 'tmpfs', engineDirectory(host));
+  // The engine mounts its directory on itself unless it is a mount already, which would hide a disk inside of it.
+  if (directory !== engineDirectory(host))
+    await host.exec('mount', '--bind', engineDirectory(host), engineDirectory(host));
+  await host.exec('mount', '-t', 'tmpfs', '-o', 'size=100m', 'tmpfs', directory);
   await lab.script('start', host.name);
   await lab.script('busybox', 'busybox:lab');
+}
+
+/** Leaves 2 MB on the small disk of `directory`. Resolves with the function that frees the space again. */
+export async function fillDisk(host: LabHost, directory: string): Promise<() => Promise<unknown>> {
+  const { stdout } = await host.exec('df', '-k', '--output=size,avail', directory);
+  const [sizeKb, freeKb] = stdout
+    .match(/\d+(?=\s)/g)!
+    .slice(-2)
+    .map(Number);
+  assert.equal(sizeKb, 100 * 1024, `${directory} is not on the disk of useSmallDisk`);
+  await host.exec('fallocate', '-l', `${freeKb! - 2048}K`, join(directory, 'ballast'));
+  return () => host.exec('rm', join(directory, 'ballast'));
 }
 
 /** Adds an image of random bytes. Resolves with its id. */

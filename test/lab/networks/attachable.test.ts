@@ -1,6 +1,9 @@
 /** Containers that are not tasks on the cluster's networks, by `docker run --network` of the stock CLI on any node. */
 import assert from 'node:assert/strict';
+import { existsSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import type { Service } from '../../../proto/objects/objects.ts';
+import { composeProgram } from '../../cli/compose/plugin.ts';
 import { clientOf, formCluster, runningTasks } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { webServer } from '../requests.ts';
@@ -125,6 +128,43 @@ describe('lab: other containers on the cluster’s networks', () => {
       const answer = await lab.host(1).docker('exec', 'other', 'nslookup', '-type=a', 'late.');
       return answer.stdout.includes(stdout.trim());
     });
+  });
+
+  it('are not recreated by Docker Compose, whose `down` removes their network at once', async function () {
+    if (!existsSync(composeProgram)) return this.skip();
+    const host = lab.host(1);
+    const file = join(host.dataDir, '..', 'compose.json');
+    const app = {
+      image: idle[0],
+      command: idle.slice(1),
+      stop_grace_period: '0s',
+      networks: ['own', 'open'],
+    };
+    const networks = { own: { driver: 'overlay', attachable: true }, open: { external: true } };
+    writeFileSync(file, JSON.stringify({ name: 'project', services: { app }, networks }));
+    const compose = async (...words: string[]) =>
+      (
+        await host.exec(
+          'env',
+          '-C',
+          '/',
+          `DOCKER_HOST=unix://${host.shoalSocket}`,
+          composeProgram,
+          '-f',
+          file,
+          ...words,
+        )
+      ).stdout.trim();
+    await compose('up', '-d');
+    const id = await compose('ps', '-q');
+    await compose('up', '-d');
+    assert.equal(await compose('ps', '-q'), id);
+    assert.equal(
+      (await host.docker('inspect', '-f', '{{.NetworkSettings.Networks.open.NetworkID}}', id)).stdout,
+      (await host.docker('network', 'inspect', '-f', '{{.Id}}', 'open')).stdout,
+    );
+    await compose('down');
+    await assert.rejects(host.docker('network', 'inspect', 'project_own'), /not found/);
   });
 
   it('keep the network from being removed until they are gone', async () => {

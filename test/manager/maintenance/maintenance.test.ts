@@ -77,6 +77,14 @@ describe('maintenance on the leader', () => {
     assert.equal(await bed.clock.runFor(pruning, 20_000), 3);
   });
 
+  it('refuses the dry run for an agent of 0.2.0, which would remove more than ours', async () => {
+    const { nodes, maintenance } = await clusterOf(1);
+    await assert.rejects(
+      maintenance.planCleanup(nodes[0]!.ID, { after_ms: 1 }),
+      /older shoald.*with volumes.*upgrade it/,
+    );
+  });
+
   it('reports nodes that don’t answer, and no blocked ports because of them', async () => {
     const { bed, nodes, maintenance } = await clusterOf(3);
     const answering = maintenance.watch(nodes[0]!.ID, {

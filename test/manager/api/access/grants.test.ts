@@ -1,11 +1,26 @@
 import assert from 'node:assert/strict';
+import { daemonPortsLabel } from '../../../../proto/objects/node-labels.ts';
+import { inventoryOfWire } from '../../../../proto/volumes/messages.ts';
 import { testTask } from '../host.ts';
-import { base64, file, labelsOf, passwordOf, serviceSpec, succeeds, TwoStacks } from './two-stacks.ts';
+import {
+  base64,
+  file,
+  labelsOf,
+  passwordOf,
+  serviceSpec,
+  stackBody,
+  succeeds,
+  TwoStacks,
+} from './two-stacks.ts';
 
 const spec = (container: object, task: object = {}) => serviceSpec('shop_new', 'shop', container, task);
 const mount = (Type: string, Source: string, more: object = {}) =>
   spec({ Mounts: [{ Type, Source, Target: '/m', ...more }] });
 const labelled = (labels: object) => ({ ...spec({}), Labels: { ...labelsOf('shop'), ...labels } });
+const publishing = (PublishedPort: number) => ({
+  ...spec({}),
+  EndpointSpec: { Ports: [{ TargetPort: 80, PublishedPort, PublishMode: 'host' }] },
+});
 const network = (more: object) => ({
   Name: 'shop_new',
   Driver: 'overlay',
@@ -20,6 +35,22 @@ describe('access: grants', () => {
     const { ID, Spec } = cluster.host.store.cluster()!;
     const fields = { Spec: { ...Spec, Labels: { 'shoal.allow-privileges': 'all' } } };
     cluster.host.apply([{ op: 'merge', kind: 'cluster', id: ID, fields }]);
+    const [node] = cluster.host.store.list('node');
+    const { Description, ManagerStatus } = node!;
+    const reported = {
+      ManagerStatus: { ...ManagerStatus!, Addr: '192.0.2.1:12377' },
+      Description: {
+        ...Description,
+        Engine: { ...Description.Engine, Labels: { [daemonPortsLabel]: '8443,12376' } },
+      },
+      Volumes: inventoryOfWire({
+        volumes: [
+          { name: 'shop_nfs1', is_external: true },
+          { name: 'shop_eu_data', stack: 'shop_eu' },
+        ],
+      }),
+    };
+    cluster.host.apply([{ op: 'merge', kind: 'node', id: node!.ID, fields: reported }]);
   });
   afterEach(() => cluster.close());
 
@@ -53,6 +84,14 @@ describe('access: grants', () => {
       },
       'host-network',
     ],
+    ["the dashboard's port", publishing(9443), 'host-network'],
+    ["a manager's own cluster port", publishing(12377), 'host-network'],
+    ["a daemon's own API port", publishing(12376), 'host-network'],
+    ['another port', publishing(1237)],
+    ["the engines' default network", spec({}, { Networks: [{ Target: 'bridge' }] }), 'network:bridge'],
+    ['an existing volume with options', mount('volume', 'shop_nfs1'), 'bind-mounts'],
+    ['a template for such a volume', mount('volume', 'shop_nfs{{.Task.Slot}}'), 'bind-mounts'],
+    ["a removed stack's volume without a record", mount('volume', 'shop_eu_data'), 'volume:shop_eu_data'],
     ['a chosen subnet', network({ IPAM: { Config: [{ Subnet: '192.0.2.0/24' }] } }), 'host-network'],
     ['a log driver that connects', spec({}, { LogDriver: { Name: 'syslog' } }), 'log-drivers'],
     ["another stack's network", spec({}, { Networks: [{ Target: 'bank_net' }] }), 'network:bank_net'],
@@ -82,7 +121,8 @@ describe('access: grants', () => {
     host.apply([{ op: 'create', kind: 'task', object: testTask(host, ID) }]);
     const update = () => `/services/shop_new/update?version=${cluster.service('shop_new').Version.Index}`;
     assert.equal((await client.post(update(), mount('bind', '/'))).status, 403);
-    await succeeds(client.post(update(), spec({})));
+    assert.match((await client.post(update(), spec({}))).json.message, /mounts \/ of the host/);
+    await succeeds(local.post(update(), spec({})));
     assert.equal((await client.post(`${update()}&rollback=previous`, spec({}))).status, 403);
     assert.equal((await client.post('/tasks/shop_new.1/exec', { Cmd: ['sh'] })).status, 403);
     assert.equal(
@@ -137,5 +177,113 @@ describe('access: grants', () => {
       (await client.post('/networks/create', network({ Ingress: true }))).json.message,
       /needs the role admin/,
     );
+  });
+
+  it("the name of a volume that an admin's service binds to a directory needs bind-mounts", async () => {
+    const client = await cluster.user({ Stacks: ['shop'] });
+    const bound = mount('volume', 'shop_host', {
+      VolumeOptions: { DriverConfig: { Options: { o: 'bind', device: '/etc' } } },
+    });
+    await succeeds(cluster.local.post('/services/create', { ...bound, Name: 'shop_admin' }));
+    assert.match(
+      (await client.post('/services/create', mount('volume', 'shop_host'))).json.message,
+      /--grant-add bind-mounts$/,
+    );
+  });
+
+  const alias = (Target: string, name: string) => spec({}, { Networks: [{ Target, Aliases: [name] }] });
+  const hostname = (Hostname: string) => spec({ Hostname }, { Networks: [{ Target: 'bank_net' }] });
+  const autoscale = {
+    'shoal.autoscale.min': '1',
+    'shoal.autoscale.max': '2',
+    'shoal.autoscale.metric': 'prometheus:queue',
+    'shoal.autoscale.port': '80',
+    'shoal.autoscale.target': '0.5',
+  };
+  const names: [what: string, body: object, refusal?: RegExp][] = [
+    ['a short alias on a shared network', alias('bank_net', 'db')],
+    [
+      "another service's name as an alias there",
+      alias('bank_net', 'Exporter'),
+      /alias Exporter on the shared network bank_net, because a service/,
+    ],
+    ['an alias with a dot there', alias('bank_net', 'api.example.com'), /a name with a dot/],
+    ['a host name with a dot there', hostname('api.example.com'), /the host name api.example.com/],
+    ['a host name from a label there', hostname('{{index .Service.Labels "a"}}'), /any name/],
+    ['a host name for each slot there', hostname('{{.Service.Name}}.{{.Task.Slot}}')],
+    ["another service's name on an own network", alias('shop_net', 'exporter')],
+    ['an alias with a dot on an own network', alias('shop_net', 'api.example.com')],
+    ['a dependency in the own stack', labelled({ 'shoal.depends-on': 'web' })],
+    [
+      'a dependency outside of stacks',
+      labelled({ 'shoal.depends-on': 'exporter' }),
+      /refers to service exporter .* write shop_exporter/,
+    ],
+    [
+      'an autoscaling source outside of stacks',
+      labelled({ ...autoscale, 'shoal.autoscale.source': 'exporter' }),
+      /refers to service exporter/,
+    ],
+  ];
+  for (const [what, body, refusal] of names) {
+    it(`${what} is ${refusal ? 'refused, unless an admin has set it' : 'allowed'}`, async () => {
+      const client = await cluster.user({ Stacks: ['shop'], Grants: ['network:bank_net'] });
+      for (const name of ['exporter', 'web'])
+        await succeeds(cluster.local.post('/services/create', serviceSpec(name, undefined)));
+      const answer = client.post('/services/create', body);
+      if (!refusal) return void (await succeeds(answer));
+      assert.match((await answer).json.message, refusal);
+      await succeeds(cluster.local.post('/services/create', body));
+      await succeeds(
+        client.post(`/services/shop_new/update?version=${cluster.service('shop_new').Version.Index}`, body),
+      );
+    });
+  }
+
+  it('says how to get a secret: by the label, or by a grant whether or not it exists', async () => {
+    const client = await cluster.user({ Stacks: ['shop'] });
+    const created = await client.post('/secrets/create', { Name: 'shop_other', Data: base64('x') });
+    assert.match(created.json.message, /--label com.docker.stack.namespace=shop$/);
+    for (const SecretName of ['bank_key', 'bank_none']) {
+      const body = stackBody('shop');
+      body.Compiled.Services = [spec({ Secrets: [{ SecretName, File: file }] })];
+      const { json } = await client.put('/stacks/shop', body);
+      assert.ok(json.message.includes(`shoal user update ci --grant-add secret:${SecretName}`), json.message);
+    }
+  });
+
+  it('hides the options of the default log driver and of attachments from viewers and the audit log', async () => {
+    const { local, host, written } = cluster;
+    const viewer = await cluster.user({ Role: 'view' });
+    for (const token of ['canary1', 'canary2']) {
+      const { Spec, Version } = host.store.cluster()!;
+      const TaskDefaults = { LogDriver: { Name: 'splunk', Options: { token } } };
+      await succeeds(local.post(`/swarm/update?version=${Version.Index}`, { ...Spec, TaskDefaults }));
+      assert.match(JSON.stringify(written.at(-1)), /token.*\(new value\)/);
+    }
+    const attached = (token: string) =>
+      spec({}, { Networks: [{ Target: 'shop_net', DriverOpts: { token } }] });
+    const { ID } = (await succeeds(local.post('/services/create', attached('canary3')))).json;
+    await succeeds(
+      local.post(
+        `/services/shop_new/update?version=${cluster.service('shop_new').Version.Index}`,
+        attached('canary4'),
+      ),
+    );
+    host.apply([{ op: 'create', kind: 'task', object: testTask(host, ID) }]);
+    for (const path of ['/info', '/swarm', '/services/shop_new', '/tasks']) {
+      assert.match((await local.get(path)).text, /canary/, path);
+      assert.match((await viewer.get(path)).text, /"token":"\(hidden\)"/, path);
+    }
+    for (const path of [
+      '/info',
+      '/swarm',
+      '/services',
+      '/tasks',
+      '/services/shop_new/history',
+      '/stacks/shop/history',
+    ])
+      assert.doesNotMatch((await succeeds(viewer.get(path))).text, /canary/, path);
+    assert.doesNotMatch(JSON.stringify(written), /canary/);
   });
 });

@@ -1,0 +1,55 @@
+/**
+ * Makes the engine's containers and the cluster's networks agree for clients: containers get the ids that /networks has,
+ * and removed containers don't keep a network in use.
+ */
+import type { NetworkResource } from '../../../proto/api/docker.ts';
+import type { EngineClient } from '../../../proto/engine/engine-client.ts';
+import { delay } from '../../../proto/runtime/runtime.ts';
+import type { ApiHost, ManagedCluster } from '../api-host.ts';
+import { clusterNetworkId } from './engine-networks.ts';
+
+const releaseTimeoutMs = 5_000;
+/** Quotes inside of JSON strings are escaped, so this matches only the field. */
+const networkIdField = /(?<="NetworkID":")[0-9a-f]{64}(?=")/g;
+
+export function showsContainers(method: string, path: string): boolean {
+  return method === 'GET' && /^\/containers\/([^/]+\/)?json$/.test(path);
+}
+
+/** Docker Compose recreates a container whose network has another id than the one that it has inspected. */
+export class ContainerNetworkIds {
+  readonly #engine: EngineClient;
+  /** By the engine's id. A network's labels never change. */
+  #shown = new Map<string, string>();
+
+  constructor(engine: EngineClient) {
+    this.#engine = engine;
+  }
+
+  /** Never rejects: without the list of networks, the engine's ids stay. */
+  async translate(body: string): Promise<string> {
+    if (body.match(networkIdField)?.some((id) => !this.#shown.has(id))) {
+      const networks = await this.#engine.get<NetworkResource[]>('/networks').catch(() => undefined);
+      if (networks) this.#shown = new Map(networks.map((one) => [one.Id, clusterNetworkId(one) ?? one.Id]));
+    }
+    return body.replace(networkIdField, (id) => this.#shown.get(id) ?? id);
+  }
+}
+
+/**
+ * Waits until the store no longer has this node's removed containers on their networks. The agent alone would notice them
+ * only after some seconds, and `docker compose down` removes a network right after its containers.
+ */
+export async function forgetRemovedContainers(
+  host: ApiHost,
+  { store, nodeId }: ManagedCluster,
+): Promise<void> {
+  const stored = () => store.get('node', nodeId)?.ContainerAttachments?.map(({ ID }) => ID) ?? [];
+  const before = stored();
+  const kept = before.length > 0 ? await host.checkAttachments?.() : undefined;
+  if (!kept) return;
+  const removed = new Set(before.filter((id) => !kept.includes(id)));
+  const endMs = host.clock.monotonicMs() + releaseTimeoutMs;
+  while (stored().some((id) => removed.has(id)) && host.clock.monotonicMs() < endMs)
+    await delay(host.clock, 20);
+}

@@ -1,0 +1,101 @@
+/**
+ * Checks the names that a service of a user who is limited to stacks takes or refers to. An alias or host name takes
+ * traffic, a dependency delays a service's drain, and autoscaling sends it requests.
+ */
+import type { Caller } from '../../../proto/objects/access.ts';
+import { type Service, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
+import { namesOfDependency, serviceOption } from '../../../proto/options/service-options.ts';
+import type { Change } from '../change.ts';
+import { networkOfTarget } from '../networks/network-attachment.ts';
+import type { View } from '../view.ts';
+import { hasStack, outsideOfStacks, stackOf, stackOfName } from './ownership.ts';
+
+interface ServiceChange {
+  /** The spec before the change. What it has, perhaps from an admin, may stay. */
+  readonly present: ServiceSpec | undefined;
+  readonly spec: ServiceSpec;
+  /** All that are made together with it. */
+  readonly changes: readonly Change[];
+}
+
+export function refusalOfNames(view: View, caller: Caller, change: ServiceChange): string | undefined {
+  if (caller.Stacks.length === 0) return undefined;
+  const { spec } = change;
+  const aliases = (spec.TaskTemplate.Networks ?? []).flatMap(({ Aliases = [] }) => Aliases);
+  for (const name of [...aliases, ...referredNames(spec)]) {
+    const stack = stackOfName(view, name) ?? stackOfName(view, name.toLowerCase().replace(/^tasks\./, ''));
+    if (stack !== undefined && !hasStack(caller, stack))
+      return outsideOfStacks(caller, `the name ${name} in service ${spec.Name}`, stack);
+  }
+  return refusalOfReferences(view, caller, change) ?? refusalOfDnsNames(view, caller, change);
+}
+
+function referredNames({ Labels }: ServiceSpec): string[] {
+  const source = serviceOption(Labels, 'autoscale.source');
+  return [...serviceOption(Labels, 'dependsOn').map(({ service }) => service), ...(source ? [source] : [])];
+}
+
+function refusalOfReferences(
+  view: View,
+  caller: Caller,
+  { present, spec, changes }: ServiceChange,
+): string | undefined {
+  const created = changes.flatMap((change) =>
+    change.op === 'create' && change.kind === 'service' ? [change.object] : [],
+  );
+  const named = (name: string) =>
+    view.find('service', 'name', name)[0] ?? created.find(({ Spec }) => Spec.Name === name);
+  const kept = present ? referredNames(present) : [];
+  for (const service of referredNames(spec).filter((name) => !kept.includes(name))) {
+    const found = namesOfDependency(spec.Labels, { service, condition: 'service_started' })
+      .map(named)
+      .find(Boolean);
+    if (found && !isOwn(view, caller, found))
+      return `service ${spec.Name} refers to service ${service} in shoal.depends-on or shoal.autoscale.source, and user ${caller.Name} has no access to it. For a service of the own stack, write ${spec.Labels[stackLabel]}_${service}`;
+  }
+  return undefined;
+}
+
+/** On a network that only the caller's stacks use, any name is harmless. */
+function refusalOfDnsNames(view: View, caller: Caller, { present, spec }: ServiceChange): string | undefined {
+  const kept = new Set(present && dnsNamesOf(view, present).map(({ key }) => key));
+  for (const { key, what, name, network } of dnsNamesOf(view, spec)) {
+    if (kept.has(key)) continue;
+    const isPrivate =
+      hasStack(caller, stackOf(view, 'network', network)) &&
+      view.find('service', 'network', network.ID).every((one) => isOwn(view, caller, one));
+    const reason = isPrivate ? undefined : whyTaken(view, caller, name);
+    if (reason !== undefined)
+      return `user ${caller.Name} may not give service ${spec.Name} the ${what} ${name} on the shared network ${network.Spec.Name}, because ${reason}. Choose another name, or ask an admin to set it`;
+  }
+  return undefined;
+}
+
+function dnsNamesOf(view: View, { TaskTemplate: { Networks = [], ContainerSpec } }: ServiceSpec) {
+  return Networks.flatMap(({ Target, Aliases = [] }) => {
+    const network = networkOfTarget(view, Target);
+    if (!network) return [];
+    const names = Aliases.map((name) => ({ what: 'alias', name }));
+    if (ContainerSpec.Hostname) names.push({ what: 'host name', name: ContainerSpec.Hostname });
+    return names.map((one) => ({ ...one, network, key: `${network.ID} ${one.name}` }));
+  });
+}
+
+/** Their values are names of the caller, ids, or names of nodes. */
+const harmlessTemplate = /\{\{\s*\.(Service\.(ID|Name)|Task\.(ID|Name|Slot)|Node\.(ID|Hostname))\s*\}\}/g;
+
+function whyTaken(view: View, caller: Caller, name: string): string | undefined {
+  const text = name.replace(harmlessTemplate, '*').toLowerCase();
+  if (text.includes('{{')) return 'its template could yield any name';
+  // `{{.Service.Name}}.{{.Task.Slot}}` begins with a name that nobody else has.
+  const isOwnName = /^\{\{\s*\.Service\.Name\s*\}\}/.test(name);
+  if (text.includes('.') && !isOwnName) return 'a name with a dot could replace a public host name';
+  const isTaken = view
+    .list('service')
+    .some((one) => one.Spec.Name.toLowerCase() === text && !isOwn(view, caller, one));
+  return isTaken ? 'a service outside of the user’s stacks has this name' : undefined;
+}
+
+function isOwn(view: View, caller: Caller, service: Service): boolean {
+  return hasStack(caller, stackOf(view, 'service', service));
+}

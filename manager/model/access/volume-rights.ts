@@ -1,0 +1,91 @@
+/** The grants that a caller needs for the named volumes of a service. */
+import type { Caller } from '../../../proto/objects/access.ts';
+import type { Service, ServiceSpec, VolumeCopy } from '../../../proto/objects/objects.ts';
+import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import { withoutOldCopySuffix } from '../../../proto/volumes/copy-names.ts';
+import { volumeKey } from '../tables.ts';
+import type { View } from '../view.ts';
+import { copyOn } from '../volumes/copies.ts';
+import { usersOf } from '../volumes/users.ts';
+import type { Need } from './grants.ts';
+import { grantFor, hasStack, stackOf, stackOfName } from './ownership.ts';
+
+export function volumeNeeds(view: View, caller: Caller, spec: ServiceSpec): Need[] {
+  return sourcesOf(spec).flatMap((source): Need[] => {
+    const grant = grantFor('volume', source);
+    if (caller.Grants.includes(grant)) return [];
+    const names = namesOfSource(spec, source);
+    if (!isOwnVolume(view, caller, spec, source, names))
+      return [[grant, `uses volume ${source} from outside of its stack`]];
+    // An engine keeps the options of an existing volume, so its name is enough to get the directory or device.
+    return hasDriver(view, names)
+      ? [['bind-mounts', `uses volume ${source}, which has a driver or its options`]]
+      : [];
+  });
+}
+
+function sourcesOf(spec: ServiceSpec): string[] {
+  return (spec.TaskTemplate.ContainerSpec.Mounts ?? []).flatMap(({ Type, Source }) =>
+    Type === 'volume' && Source ? [Source] : [],
+  );
+}
+
+/** The name that a mount's source has in every task, or a pattern for its names. */
+type Names = string | RegExp;
+
+function namesOfSource(spec: ServiceSpec, source: string): Names {
+  const named = source.replace(/\{\{\s*\.Service\.Name\s*\}\}/g, spec.Name);
+  if (!named.includes('{{')) return named;
+  const parts = named.split(/(\{\{.*?\}\})/).map((part) => {
+    if (!part.startsWith('{{')) return part.replace(/\W/g, '\\$&');
+    if (part.includes('.Task.Slot')) return '\\d+';
+    return /^\{\{\s*\.(Task\.ID|Node\.(ID|Hostname))\s*\}\}$/.test(part) ? '[^_]+' : '.*';
+  });
+  return new RegExp(`^${parts.join('')}$`);
+}
+
+function copiesOf(view: View, names: Names): VolumeCopy[] {
+  if (typeof names === 'string')
+    return view.find('node', 'volume', names).flatMap((node) => copyOn(node, names) ?? []);
+  return view.list('node').flatMap(({ Volumes = [] }) => Volumes.filter(({ Name }) => names.test(Name)));
+}
+
+/** Nodes report a volume only after a task has created it, so the specs of services count too. */
+function hasDriver(view: View, names: Names): boolean {
+  if (copiesOf(view, names).some(({ IsExternal }) => IsExternal)) return true;
+  const services =
+    typeof names === 'string' ? usersOf(view, names).map(({ service }) => service) : view.list('service');
+  return services.some(({ ID, Spec }) =>
+    volumeMountsOf(Spec, ID).some(
+      ({ isLocal, nameIn }) =>
+        !isLocal &&
+        (typeof names === 'string' ? volumeKey(nameIn(1)) === volumeKey(names) : names.test(nameIn(1))),
+    ),
+  );
+}
+
+/** A volume is the caller's when its name says so, and no record, node or other stack's service says otherwise. */
+function isOwnVolume(view: View, caller: Caller, spec: ServiceSpec, source: string, names: Names): boolean {
+  if (caller.Stacks.length === 0) return true;
+  const name = source
+    .replace(/\{\{\s*\.Service\.Name\s*\}\}/g, spec.Name)
+    .replace(/\{\{\s*\.(Task\.(Slot|ID)|Node\.(ID|Hostname))\s*\}\}(?!.*_)/g, '');
+  // Other templates could yield any name.
+  if (name.includes('{{') || !hasStack(caller, stackOfName(view, name))) return false;
+  const isOwn = (service: Service) => hasStack(caller, stackOf(view, 'service', service));
+  const users = view.list('service').filter(({ Spec }) => sourcesOf(Spec).includes(name));
+  if (users.length > 0 && !users.some(isOwn)) return false;
+  const records =
+    typeof names === 'string'
+      ? [names, withoutOldCopySuffix(names)].flatMap((one) => view.find('volume', 'name', one))
+      : view.list('volume').filter(({ Spec }) => names.test(Spec.Name));
+  // Records and data outlive the services of their stack. Volumes of global services have no record.
+  const owners = [
+    ...records.map((volume) => [volume.Spec.Name, stackOf(view, 'volume', volume)] as const),
+    ...copiesOf(view, names).flatMap(({ Name, Stack }) => (Stack ? [[Name, Stack] as const] : [])),
+  ];
+  // What an admin has given to one of the caller's services stays usable.
+  return owners.every(
+    ([one, stack]) => hasStack(caller, stack) || usersOf(view, one).some(({ service }) => isOwn(service)),
+  );
+}
