@@ -39,6 +39,7 @@ export function hostFindings(nodes: readonly ListedNode[], checks: HostChecks): 
         ...errorFindings(nodeName(node), host),
         ...clockFindings(nodeName(node), host, reference),
         ...(host.Disks ?? []).flatMap((disk) => diskFindings(node, disk, checks.HasCleanupPolicy)),
+        ...unmeasuredDiskFindings(nodeName(node), host),
         ...certificateFindings(node, host, checks.NowMs),
       ];
     }),
@@ -105,6 +106,13 @@ function diskFindings(node: ListedNode, disk: CheckedDisk, hasPolicy: boolean): 
       : 'to remove unused images and stopped containers from now on: shoal swarm update --cleanup-after 168h --cleanup-min-free 20%',
   ].join('\n');
   return [{ where, what, kind: 'disk-full', remedy, fix: { action: 'prune-images', nodeId: node.ID } }];
+}
+
+function unmeasuredDiskFindings(where: string, { UnmeasuredDisk: path }: HostCheck): Finding[] {
+  if (!path) return [];
+  const what = `--cleanup-min-free has no effect: shoald can’t measure the disk of ${path}`;
+  const remedy = `if shoald runs in a container on ${where}, start it with: -v ${path}:${path}:ro\notherwise remove by age: shoal swarm update --cleanup-after 168h --cleanup-min-free 0%`;
+  return [{ where, what, remedy }];
 }
 
 function certificateFindings(node: ListedNode, { Certificate }: HostCheck, nowMs: number): Finding[] {

@@ -182,6 +182,7 @@ describe('shoal doctor', () => {
       [[disk(0.85, 0.85, true), daysLeft(18)], /^$/],
       [[disk(0.9, 0, true)], /90 % full → .*--fix\n.*--cleanup-after/],
       [[disk(0.1, 0.99, false)], /99 % of its inodes → .*du -xh --inodes.*$/],
+      [[{ UnmeasuredDisk: '/d' }], /^m1: --cleanup-min-free has no effect: .* of \/d → .* -v \/d:\/d:ro/],
       [[daysLeft(10)], /expires in 10 days .* → shoal doctor --fix/],
       [[daysLeft(-3)], /expired 3 days ago/],
       [[{ Error: 'no answer' }], /^m1: its host could not be checked: no answer/],
