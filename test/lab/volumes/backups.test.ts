@@ -39,8 +39,8 @@ describe('lab: backups of volumes', () => {
     (await worker.engine('ps', '-q', '--filter', 'status=paused')).stdout.split('\n').filter(Boolean);
   const besideData = (name: string) =>
     fs.readdirSync(dirname(pathOf(name))).filter((entry) => entry.startsWith('shoal-backup'));
-  const startWorker = () =>
-    worker.startShoald({ environment: [`PATH=${folder}:/usr/sbin:/sbin:${process.env.PATH}`] });
+  const startShoald = (host: LabHost) =>
+    host.startShoald({ environment: [`PATH=${folder}:/usr/sbin:/sbin:${process.env.PATH}`] });
   const ended = (name: string) =>
     waitFor(`the operation on ${name} to end`, patienceMs, async () => {
       const { Operation, Outcome } = await volume(name);
@@ -172,7 +172,7 @@ describe('lab: backups of volumes', () => {
     await worker.killShoald();
     await waitFor('the tasks to be resumed', 20_000, async () => (await paused()).length === 0);
     release();
-    await startWorker();
+    await startShoald(worker);
     // The node may have counted as down meanwhile.
     if ((await ended('wal')).Error)
       await waitFor('a backup', patienceMs, () => shoal('volume', 'backup', 'wal'));
@@ -201,7 +201,7 @@ describe('lab: backups of volumes', () => {
   it('does not repeat a backup whose leader was killed after the upload', async () => {
     const release = await heldBackup('files', 'restic');
     await manager.killShoald();
-    await manager.startShoald();
+    await startShoald(manager);
     release();
     assert.equal((await ended('files')).Error, undefined);
     assert.deepEqual(await snapshots('files'), [(await volume('files')).Backup?.LastSuccess?.Snapshot]);
