@@ -242,7 +242,7 @@ describe('lab: the dashboard', () => {
       .getByRole('img', { name: /^Memory: last [\d.]+ [KM]iB/ })
       .locator('canvas')
       .waitFor();
-    await page.getByLabel('Problems').locator('li', { hasText: 'shop_search' }).waitFor();
+    await page.getByLabel('Problems').locator('li:only-child', { hasText: 'shop_search' }).waitFor();
     await checkView(page, 'overview');
     await page.emulateMedia({ colorScheme: 'dark' });
     await checkView(page);

@@ -11,7 +11,7 @@ const mostAtFirst = 4;
 const mostAdded = 50;
 
 function linkTo({ Type, ID, Name }: ProblemObject): string | undefined {
-  if (Type === 'service') return href('services', Name);
+  if (Type === 'service' || Type === 'volume') return href(`${Type}s`, Name);
   if (Type === 'node') return href('nodes', ID);
   if (Type === 'cluster') return href('nodes');
   return Type === 'image' ? undefined : href(`${Type}s`);
