@@ -46,6 +46,8 @@ export interface ContainerState {
   readonly pid: number;
   readonly exitCode: number;
   readonly oomKilled: boolean;
+  /** The result of Engine.endedWithEngine; absent until the engine was asked. */
+  readonly endedWithEngine?: boolean;
   /** The engine's error, e.g. why it could not start. Empty when there is none. */
   readonly error: string;
   readonly health: Health;
@@ -294,6 +296,11 @@ export interface Engine {
    * index. Absent where the engine has no images.
    */
   imageDigests?(imageId: string): Promise<readonly string[]>;
+  /**
+   * Whether a container that exited while nobody could watch it ended because the engine stopped; undefined when the
+   * engine can't tell.
+   */
+  endedWithEngine(containerId: string): Promise<boolean | undefined>;
   /** The paths that an image declares with `VOLUME`; undefined when the engine does not have the image. */
   imageVolumes(image: string): Promise<readonly string[] | undefined>;
   create(request: ContainerRequest): Promise<{ readonly id: string }>;

@@ -114,7 +114,7 @@ function whileStarting(status: AgentStatus, container: ContainerView): Action {
 function whileRunning(status: AgentStatus, container: ContainerView): Action {
   if (typeof container !== 'object') return container === 'unknown' ? rest : containerRemoved(status);
   // A server exits with 0 when its engine or host shuts down. It must be replaced under the policy on-failure too.
-  if (container.health === 'ended' && container.exitCode === 0) {
+  if (container.health === 'ended' && container.exitCode === 0 && !container.endedWithEngine) {
     const err = 'task: exit (0): its container was stopped, or its program exited';
     return { kind: 'advance', state: 'failed', message: 'started', err };
   }
@@ -131,7 +131,7 @@ function containerRemoved(status: AgentStatus): Action {
 function ended(container: ContainerState): Action {
   const isUnhealthy = container.health === 'unhealthy';
   // The engine also reports `oomKilled` when the kernel killed another process than the main one, which may get over it.
-  if (container.exitCode === 0 && !isUnhealthy) {
+  if (container.exitCode === 0 && !isUnhealthy && !container.endedWithEngine) {
     return { kind: 'advance', state: 'complete', message: 'finished' };
   }
   return { kind: 'advance', state: 'failed', message: 'started', err: reasonOf(container) };
@@ -149,5 +149,7 @@ function reasonOf(container: ContainerState): string {
     );
   }
   if (container.error !== '') reasons.push(container.error);
-  return [`task: non-zero exit (${container.exitCode})`, ...reasons].join(': ');
+  if (container.endedWithEngine) reasons.push('the container engine or its host was stopped');
+  const exit = container.endedWithEngine && container.exitCode === 0 ? 'exit' : 'non-zero exit';
+  return [`task: ${exit} (${container.exitCode})`, ...reasons].join(': ');
 }

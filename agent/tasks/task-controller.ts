@@ -74,6 +74,8 @@ export class TaskController {
   /** Its secrets or configs have other versions than the files that were written. */
   #isRotated = false;
   #hasContainerEnded = false;
+  /** What was away since the container was last seen running. The engine may have stopped it in that time. */
+  #absent: 'daemon' | 'engine' | undefined;
   /** The engine may have completed a request of the previous daemon after this one listed the containers. */
   readonly #mayHaveUnknownContainer: boolean;
 
@@ -90,6 +92,7 @@ export class TaskController {
     this.#desired = desiredOf(task);
     this.#view = 'absent';
     this.#mayHaveUnknownContainer = status.state === 'preparing';
+    if (taskStateRank[status.state] >= taskStateRank.starting) this.#absent = 'daemon';
     this.#options = options;
     this.#listener = listener;
     this.#progress = new ProgressReporter(options.clock, (message) => this.#reportProgress(message));
@@ -166,6 +169,7 @@ export class TaskController {
 
   /** To be called when the engine stopped answering. The status keeps its state and gets the reason. */
   onEngineLost(reason: string): void {
+    this.#absent = 'engine';
     if (this.#isBusy) return;
     if (this.status.container !== undefined) this.#status.setWaiting('engine', reason);
     if (typeof this.#view === 'object') this.#view = 'unknown';
@@ -215,6 +219,7 @@ export class TaskController {
         const imageId = this.#unknownImage();
         if (imageId !== undefined) await this.#readDigests(imageId);
         if (this.#isRotated) await this.#rotate();
+        if (this.#isEndUnexplained()) await this.#explainEnd();
         const action = nextAction(this.status, this.#desired, this.#view);
         if (action.kind === 'rest' && !this.#isStale) break;
         await this.#execute(action);
@@ -423,6 +428,19 @@ export class TaskController {
     }
   }
 
+  #isEndUnexplained(): boolean {
+    const view = this.#view;
+    if (this.#absent === undefined || !this.isWanted || typeof view !== 'object') return false;
+    return view.phase === 'exited' && view.endedWithEngine === undefined;
+  }
+
+  /** A program exits with 0 when its engine shuts down, but its task has not completed. */
+  async #explainEnd(): Promise<void> {
+    const view = this.#view as ContainerState;
+    const answer = await this.#options.engine.endedWithEngine(view.id);
+    this.#view = { ...view, endedWithEngine: answer ?? this.#absent === 'engine' };
+  }
+
   /** The container's image while its digests are not known. Managers need them only when the task names a tag. */
   #unknownImage(): string | undefined {
     if (typeof this.#view !== 'object' || this.status.imageDigests !== undefined) return undefined;
@@ -438,6 +456,7 @@ export class TaskController {
     const view = typeof found === 'object' ? this.#health.seen(found) : found;
     this.#view = view;
     if (typeof view !== 'object') return;
+    if (view.phase === 'running') this.#absent = undefined;
     if (typeof before !== 'object' || before.id !== view.id || before.phase !== view.phase) {
       this.#listener.onContainer(view.id);
     }
@@ -458,6 +477,7 @@ export class TaskController {
       'task waits for the engine or a network',
     );
     if (isShoalError(error, 'unavailable')) {
+      if (error.details.network === undefined) this.#absent = 'engine';
       this.#status.setWaiting(error.details.network === undefined ? 'engine' : 'network', messageOf(error));
     }
     this.#isStale = true;

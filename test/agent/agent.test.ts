@@ -309,7 +309,27 @@ describe('agent: an engine that becomes unavailable', () => {
     await node.clock.run(1_000);
     node.engine.recover({ containersSurvive: false });
     await node.untilState('t1', 'FAILED');
-    assert.equal(node.managers.last('t1')!.err, 'task: non-zero exit (137)');
+    assert.equal(
+      node.managers.last('t1')!.err,
+      'task: non-zero exit (137): the container engine or its host was stopped',
+    );
+  });
+
+  it('fails a task that exits with 0 when the engine stops it, but not a task that finishes meanwhile', async () => {
+    const node = await startNode();
+    node.managers.assign(wireTask('server'));
+    node.managers.assign(wireTask('job'));
+    await node.untilState('server', 'RUNNING');
+    await node.untilState('job', 'RUNNING');
+    node.engine.crash();
+    node.engine.exit(node.managers.last('job')!.container!.container_id!, 0);
+    node.engine.recover({ containersSurvive: false, exitCode: 0 });
+    await node.untilState('job', 'COMPLETE');
+    await node.untilState('server', 'FAILED');
+    assert.equal(
+      node.managers.last('server')!.err,
+      'task: exit (0): the container engine or its host was stopped',
+    );
   });
 
   it('executes changes that came in the meantime', async () => {

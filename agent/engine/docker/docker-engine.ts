@@ -222,6 +222,16 @@ export class DockerEngine implements Engine {
     return stateOf(answer);
   }
 
+  /** The engine does not report when it started, but it creates its default network again at each start. */
+  async endedWithEngine(containerId: string): Promise<boolean | undefined> {
+    const { LiveRestoreEnabled } = await this.#api.get<{ LiveRestoreEnabled?: boolean }>('/info');
+    if (LiveRestoreEnabled) return false;
+    const bridge = (await this.#networks({ name: ['bridge'] })).find(({ Name }) => Name === 'bridge');
+    if (bridge?.Created === undefined) return undefined;
+    const { FinishedAt = '' } = (await this.#inspect(containerId)).State;
+    return Date.parse(FinishedAt) <= Date.parse(bridge.Created);
+  }
+
   /** Whether its memory limit may have killed it, although the engine has not recorded that yet. */
   #mayBeOutOfMemory({ State, HostConfig }: InspectAnswer): boolean {
     const { ExitCode, OOMKilled, FinishedAt = '' } = State;

@@ -63,6 +63,7 @@ export interface Running {
   /** Incremented at every start, so that events planned for an earlier run don't affect a later one. */
   run: number;
   isStartPrevented?: boolean | undefined;
+  endedWithEngine?: boolean;
 }
 
 interface Memory {
@@ -268,6 +269,11 @@ export class SimulatedEngine implements Engine {
     this.#requireRunning();
     this.calls.inspect += 1;
     return this.container(containerId).state;
+  }
+
+  async endedWithEngine(containerId: string): Promise<boolean> {
+    this.#requireRunning();
+    return this.container(containerId).endedWithEngine === true;
   }
 
   async list(labels: Readonly<Record<string, string>>): Promise<readonly ContainerState[]> {

@@ -36,12 +36,13 @@ export class ControlledEngine extends SimulatedEngine {
   /**
    * Answers again; without `containersSurvive` all containers were killed in the meantime, without an event.
    */
-  recover(options: { containersSurvive: boolean }): void {
+  recover(options: { containersSurvive: boolean; exitCode?: number }): void {
     if (!options.containersSurvive) {
       for (const container of this.containers.values()) {
         if (container.state.phase !== 'running') continue;
         container.run += 1;
-        container.state = { ...container.state, phase: 'exited', pid: 0, exitCode: 137 };
+        container.state = { ...container.state, phase: 'exited', pid: 0, exitCode: options.exitCode ?? 137 };
+        container.endedWithEngine = true;
       }
     }
     this.crashReason = undefined;

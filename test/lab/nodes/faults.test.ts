@@ -97,6 +97,55 @@ describe('lab: engines, hosts and networks that fail', () => {
       assert.deepEqual(await containersOn(worker), before);
     });
 
+    it('that is stopped: tasks that exit with 0 have failed, also when shoald was stopped too', async () => {
+      const server = ['busybox:lab', 'sh', '-c', 'trap "exit 0" TERM; sleep 9999 & wait'];
+      const options = [
+        '--restart-condition',
+        'on-failure',
+        '--restart-delay',
+        '0s',
+        '--constraint',
+        `node.hostname==${worker.name}`,
+      ];
+      await create(first, 'server', ...options, ...server);
+      await create(first, 'job', '--mode', 'replicated-job', ...options, ...server);
+      const hasFailed = (count: number) =>
+        waitFor(`${count} failed tasks and a running task of each service`, 60_000, async () => {
+          for (const name of ['server', 'job']) {
+            const statuses = (await tasksOf(first, name)).map(
+              ({ Status }) => `${Status.State} ${Status.Err ?? ''}`,
+            );
+            const failed = Array(count).fill(
+              'failed task: exit (0): the container engine or its host was stopped',
+            );
+            assert.deepEqual(statuses.sort(), [...failed, 'running ']);
+          }
+          return true;
+        });
+      const restartEngine = async () => {
+        const pid = readFileSync(`/run/${lab.name}/${worker.name}/engine.pid`, 'utf8').trim();
+        await worker.exec('sh', '-c', `kill ${pid}; while [ -e /run/docker.pid ]; do sleep 0.1; done`);
+        await lab.script('start', worker.name);
+      };
+      await hasFailed(0);
+      await restartEngine();
+      await hasFailed(1);
+      await worker.killShoald('SIGTERM');
+      await restartEngine();
+      await worker.startShoald();
+      await hasFailed(2);
+      // The engine's last start does not affect a task that ends by itself while shoald is away.
+      const [job] = (await tasksOf(first, 'job')).filter(({ Status }) => Status.State === 'running');
+      await worker.killShoald('SIGTERM');
+      await worker.engine('stop', job!.Status.ContainerStatus!.ContainerID);
+      await worker.startShoald();
+      await waitFor('the job to complete', 30_000, async () =>
+        (await tasksOf(first, 'job')).some(({ Status }) => Status.State === 'complete'),
+      );
+      await first.shoal('service', 'rm', 'server', 'job');
+      await converged(first);
+    });
+
     it('that was killed: the node reports it and its tasks move; after its return each slot runs once', async () => {
       await lab.script('crash', worker.name);
       await saysSo(worker);

@@ -184,6 +184,7 @@ export function engineOf(process: SimulatedProcess, engine: Engine): Engine {
     signal: (containerId, signal) => call(() => engine.signal(containerId, signal)),
     remove: (containerId) => call(() => engine.remove(containerId)),
     inspect: (containerId) => call(() => engine.inspect(containerId)),
+    endedWithEngine: (containerId) => call(() => engine.endedWithEngine(containerId)),
     list: (labels) => call(() => engine.list(labels)),
     logs: (containerId, options, signal) => engine.logs(containerId, options, signal),
     ensureNetwork: (request) => call(() => engine.ensureNetwork(request)),
