@@ -54,7 +54,7 @@ function jobReconciler(
     keysForNode: (event, view) => keysForNode(event, view, mode),
     reconcile(context, key) {
       const { view, service } = context;
-      if (waitsForSchedule(service)) return nothing;
+      if (waitsForSchedule(context)) return nothing;
       if (key === service.ID) return reconcileService(context);
       const slot = slotOf(relevantTasks(service, view.find('task', 'slot', key)), key);
       const { changes, wakeAt } = repairJobSlot(context, slot);
@@ -64,9 +64,14 @@ function jobReconciler(
 }
 
 /** Whether a job with a schedule has not reached its next run yet. */
-function waitsForSchedule({ Spec, JobStatus, Private }: Service): boolean {
+function waitsForSchedule({ view, service }: ServiceContext): boolean {
+  const { ID, Spec, JobStatus, Private } = service;
   if (cronOptions(Spec.Labels) === undefined) return false;
-  return !(Private.Cron?.Runs ?? []).some((run) => run.Iteration === JobStatus?.JobIteration.Index);
+  if (Private.Cron?.Runs.some((run) => run.Iteration === JobStatus?.JobIteration.Index)) return false;
+  // A node that was away catches up on the last run, also when that run is no longer in the history.
+  return !(
+    Spec.Mode.GlobalJob && view.find('task', 'service', ID).some((task) => isOfIteration(service, task))
+  );
 }
 
 /** The tasks that count for the present iteration. With overlapping runs, tasks of earlier ones are ignored. */

@@ -203,6 +203,21 @@ describe('orchestrator: jobs with a schedule', () => {
     assert.deepEqual(startedAt(world), [63]);
   });
 
+  for (const history of ['0', '10']) {
+    it(`a node that was drained catches up on a global job with a history of ${history} runs`, () => {
+      const world = setUp({ 'shoal.cron.history': history }, { GlobalJob: {} });
+      const completed = () =>
+        world
+          .run()
+          .tasks('job')
+          .filter(({ Status }) => Status.State === 'complete').length;
+      world.setNode('n1', { Spec: { Availability: 'drain' } }).pass(10 * minute);
+      assert.equal(completed(), 2);
+      world.setNode('n1', { Spec: { Availability: 'active' } });
+      assert.equal(completed(), 3);
+    });
+  }
+
   it('global jobs run on every node', () => {
     const world = setUp({}, { GlobalJob: {} })
       .pass(10 * minute)
