@@ -2,27 +2,17 @@
  * Assigns the addresses of one network in ascending order, so that a released address is not reused for some time:
  * others may still send to it.
  */
-import type { IPAMConfig, Network } from '../../proto/objects/objects.ts';
+import type { Network } from '../../proto/objects/objects.ts';
+import { type Family, familyOf, formatAddress, hostOf, parseAddress } from '../../proto/syntax/ip-address.ts';
 import {
-  type Family,
-  familyOf,
-  formatAddress,
-  hostOf,
-  lastOf,
-  parseAddress,
-  parseSubnet,
-  subnetsOf,
-} from '../../proto/syntax/ip-address.ts';
+  describeExhaustion,
+  gatewaysOf,
+  isIn,
+  type Range,
+  rangesOf,
+} from '../model/networks/address-supply.ts';
 import { isRecent } from '../model/stored-time.ts';
 import { addressCooldownMs, type ClaimsView } from '../model/view.ts';
-
-/** Addresses `first` to `last` of one subnet, which may be assigned. */
-interface Range {
-  readonly family: Family;
-  readonly first: bigint;
-  readonly last: bigint;
-  readonly prefixBits: number;
-}
 
 /** The free addresses of one network. Addresses that it assigned are not in the store yet. */
 export class AddressPool {
@@ -34,15 +24,15 @@ export class AddressPool {
   readonly #assigned = new Set<string>();
   readonly #last = new Map<Family, string>();
   readonly #exhausted = new Set<Family>();
+  readonly #reclaimed: Record<Family, string[]> = { 4: [], 6: [] };
 
   /** `now` in ms since the epoch. */
   constructor(network: Network, claims: ClaimsView, now: number) {
     this.#network = network;
     this.#claims = claims;
     this.#now = now;
-    const { Configs } = network.IPAMOptions;
-    this.#ranges = Configs.map(rangeOf).filter((range) => range !== undefined);
-    this.#gateways = new Set(Configs.flatMap(({ Gateway }) => (Gateway ? normalized(Gateway) : [])));
+    this.#ranges = rangesOf(network);
+    this.#gateways = new Set(gatewaysOf(network).map(formatAddress));
     for (const family of [4, 6] as const) {
       const last = claims.lastAddress(network.ID, family);
       if (last !== undefined) this.#last.set(family, last);
@@ -67,8 +57,14 @@ export class AddressPool {
     return true;
   }
 
+  /** Adds an address (CIDR form) that its holder gives up in the same entry. */
+  addReclaimed(address: string): void {
+    this.#reclaimed[familyOf(address)].push(address);
+  }
+
   /** Assigns a free address, in CIDR form; undefined when there is none. */
   take(family: Family): string | undefined {
+    if (this.#reclaimed[family].length > 0) return this.#reclaimed[family].pop();
     if (this.#exhausted.has(family)) return undefined;
     const address = this.#nextUnused(family) ?? this.#longestReleased(family);
     if (address === undefined) {
@@ -81,15 +77,8 @@ export class AddressPool {
 
   /** Explains for users why take() found no address, and what to do. */
   describeExhaustion(family: Family): string {
-    const configs = this.#network.IPAMOptions.Configs.filter(
-      ({ Subnet = '' }) => familyOf(Subnet) === family,
-    );
-    const subnets = configs.map((config) => config.IPRange || config.Subnet).join(', ');
-    const inUse =
-      family === 6
-        ? ''
-        : `: ${this.#claims.countAddresses(this.#network.ID) + this.#countNewlyAssigned()} in use`;
-    return `no free address in network ${this.#network.Spec.Name} (subnet ${subnets}${inUse}): stop tasks on it, or create a network with a larger subnet`;
+    const inUse = this.#claims.countAddresses(this.#network.ID) + this.#countNewlyAssigned();
+    return describeExhaustion(this.#network, family, inUse);
   }
 
   #countNewlyAssigned(): number {
@@ -144,30 +133,4 @@ export class AddressPool {
     }
     return undefined;
   }
-}
-
-function isIn(range: Range, family: Family, value: bigint): boolean {
-  return range.family === family && value >= range.first && value <= range.last;
-}
-
-/** The normalized text of an address. */
-function normalized(address: string): string[] {
-  const parsed = parseAddress(hostOf(address));
-  return parsed ? [formatAddress(parsed)] : [];
-}
-
-/**
- * The assignable addresses of a subnet: all except the first, which is the subnet's own, and the last of an IPv4
- * subnet, which is for broadcasts.
- */
-function rangeOf(config: IPAMConfig): Range | undefined {
-  const subnet = parseSubnet(config.Subnet ?? '');
-  if (!subnet) return undefined;
-  const { family, prefixBits } = subnet;
-  const [part] = subnetsOf([{ Subnet: config.IPRange ?? '' }]);
-  const lowest = subnet.base + 1n;
-  const highest = family === 4 ? lastOf(subnet) - 1n : lastOf(subnet);
-  const first = part && part.base > lowest ? part.base : lowest;
-  const last = part && lastOf(part) < highest ? lastOf(part) : highest;
-  return first <= last ? { family, first, last, prefixBits } : undefined;
 }

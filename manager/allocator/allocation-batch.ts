@@ -4,7 +4,7 @@
  */
 
 import { endpointOf, isIngressPort, openPorts, portKey } from '../../proto/networks/published-ports.ts';
-import type { NetworkId, NodeId } from '../../proto/objects/ids.ts';
+import type { NetworkId, NodeId, TaskId } from '../../proto/objects/ids.ts';
 import type {
   ClusterNode,
   ContainerAddress,
@@ -18,20 +18,25 @@ import type {
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import { type Family, familyOf, hostOf, type Subnet, subnetsOf } from '../../proto/syntax/ip-address.ts';
 import type { Change } from '../model/change.ts';
+import { waitingHolders } from '../model/networks/address-supply.ts';
 import {
   type Attachment,
   clusterAttachments,
   familiesOf,
   hasAddresses,
 } from '../model/networks/network-attachment.ts';
+import { lacksVirtualAddress, wantsVirtualAddresses } from '../model/networks/service-addresses.ts';
 import type { IdOf, Kind, ObjectOf } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { AddressPool } from './address-pool.ts';
 import { hostRanges } from './host-ranges.ts';
 import { allocateDriverState, allocateSubnets, hasSubnets, isAllocated, vxlanIdsOf } from './ipam.ts';
-import { lacksVirtualAddress, wantsVirtualAddresses } from './service-addresses.ts';
 
 type Assignment = Extract<Change, { op: 'merge'; kind: 'task' }>;
+
+export function isAssignment(change: Change): change is Assignment {
+  return change.kind === 'task' && change.op === 'merge' && change.fields.Status?.State === 'assigned';
+}
 
 export class AllocationBatch {
   readonly #view: View;
@@ -49,6 +54,13 @@ export class AllocationBatch {
   #includesStored = false;
   #hostRanges: Subnet[][] | undefined;
   readonly #nodes = new Map<NodeId, NetworkAttachment[]>();
+  /** Tasks that the batch assigns to nodes. They keep their addresses. */
+  readonly #assigned = new Set<TaskId>();
+  /** By network, the waiting tasks whose addresses can still be reclaimed. */
+  readonly #holders = new Map<NetworkId, Task[]>();
+  /** The attachments of tasks whose addresses were reclaimed. */
+  readonly #reclaimed = new Map<TaskId, NetworkAttachment[]>();
+  #mayReclaim = false;
 
   /** `now` in ms since the epoch. */
   constructor(view: View, changes: readonly Change[], now: number) {
@@ -65,6 +77,7 @@ export class AllocationBatch {
     for (const { NetworkID, Addresses } of [...(attached ?? []), ...(containerAddresses ?? [])]) {
       this.#addExisting(NetworkID, Addresses);
     }
+    if (isAssignment(change)) this.#assigned.add(change.id);
     if (change.kind === 'service') {
       const { VirtualIPs, Ports } = (fields as Partial<Service>).Endpoint ?? {};
       for (const { NetworkID, Addr } of VirtualIPs ?? []) this.#addExisting(NetworkID, [Addr]);
@@ -191,7 +204,9 @@ export class AllocationBatch {
     const service = this.get('service', task.ServiceID);
     const NetworksAttachments = attachments.map((attachment) => {
       const { ID } = attachment.network;
-      const had = task.NetworksAttachments?.find((one) => one.NetworkID === ID);
+      const had = (this.#reclaimed.get(task.ID) ?? task.NetworksAttachments)?.find(
+        (one) => one.NetworkID === ID,
+      );
       if (service && lacksVirtualAddress(service, attachment.network)) {
         problems.push(this.#describeNoVirtualAddress(service, attachment.network));
         return had ?? { NetworkID: ID, Addresses: [] };
@@ -235,25 +250,32 @@ export class AllocationBatch {
   // ---------------------------------------------------------------- nodes
 
   /**
-   * A task's assignment if its node has, or can get, an address on each of the task's networks. Otherwise a change
-   * that leaves the task waiting with the reason, or undefined when it has that reason already.
+   * A task's assignment if the task and its node have, or can get, an address on each of the task's networks. Otherwise
+   * a change that leaves the task waiting with the reason, or undefined when it has that reason already.
    */
   allocateForAssignment(change: Assignment): Assignment | undefined {
     const task = this.#view.get('task', change.id);
-    const attachments = change.fields.NetworksAttachments ?? task?.NetworksAttachments;
-    if (!attachments || attachments.length === 0) return change;
     const nodeId = change.fields.NodeID ?? task?.NodeID;
     const node = nodeId === undefined ? undefined : this.#view.get('node', nodeId);
     if (!task || !node) return change;
+    const isComplete =
+      change.fields.NetworksAttachments || task.NetworksAttachments?.every((one) => one.Addresses.length > 0);
+    const { NetworksAttachments, Status } = isComplete ? {} : this.allocateAddresses(task);
+    if (Status?.Err) return this.#keepWaiting(task, Status.Err);
+    const attachments = change.fields.NetworksAttachments ?? NetworksAttachments ?? task.NetworksAttachments;
+    if (!attachments || attachments.length === 0) return change;
     const problems: string[] = [];
     const wanted = attachments.map(({ NetworkID }) => NetworkID);
     const next = this.attachNode(node.ID, wanted, problems);
     if (problems.length === 0) {
       if (next) this.#nodes.set(node.ID, next);
-      return change;
+      return NetworksAttachments ? { ...change, fields: { ...change.fields, NetworksAttachments } } : change;
     }
     const name = node.Description.Hostname || node.ID;
-    const Err = `node ${name} needs an address of its own: ${problems.join('; ')}`;
+    return this.#keepWaiting(task, `node ${name} needs an address of its own: ${problems.join('; ')}`);
+  }
+
+  #keepWaiting(task: Task, Err: string): Assignment | undefined {
     if (task.Status.Err === Err) return undefined;
     const Status = { ...task.Status, Timestamp: new Date(this.#now).toISOString(), Err };
     return { op: 'merge', kind: 'task', id: task.ID, fields: { Status } };
@@ -320,13 +342,51 @@ export class AllocationBatch {
 
   // ---------------------------------------------------------------- addresses
 
+  /**
+   * Calls `allocate`, which may take the addresses of waiting tasks where no others are free. Only the leader's
+   * reconcile loop may do that: no task is assigned to a node while it has a proposal in progress.
+   */
+  reclaiming<T>(allocate: () => T): T {
+    this.#mayReclaim = true;
+    const result = allocate();
+    this.#mayReclaim = false;
+    return result;
+  }
+
+  /** The changes of the tasks whose addresses were reclaimed. They must precede the changes that use the addresses. */
+  reclaimChanges(): Change[] {
+    return [...this.#reclaimed].map(([id, NetworksAttachments]) => ({
+      op: 'merge',
+      kind: 'task',
+      id,
+      fields: { NetworksAttachments },
+    }));
+  }
+
+  #reclaim(network: Network, family: Family): string | undefined {
+    const { ID } = network;
+    const holders =
+      this.#holders.get(ID) ?? waitingHolders(this.#view, ID).filter((task) => !this.#assigned.has(task.ID));
+    this.#holders.set(ID, holders);
+    const task = holders.pop();
+    if (!task) return undefined;
+    const had = this.#reclaimed.get(task.ID) ?? task.NetworksAttachments!;
+    const pool = this.#poolOf(network);
+    for (const address of had.find((one) => one.NetworkID === ID)!.Addresses) pool.addReclaimed(address);
+    this.#reclaimed.set(
+      task.ID,
+      had.map((one) => (one.NetworkID === ID ? { ...one, Addresses: [] } : one)),
+    );
+    return pool.take(family);
+  }
+
   #addressOn(network: Network, family: Family, problems: string[]): string | undefined {
     if (!isAllocated(network)) {
       problems.push(describeNoSubnet(network, this.#view));
       return undefined;
     }
     const pool = this.#poolOf(network);
-    const address = pool.take(family);
+    const address = pool.take(family) ?? (this.#mayReclaim ? this.#reclaim(network, family) : undefined);
     if (address === undefined) problems.push(pool.describeExhaustion(family));
     return address;
   }

@@ -4,9 +4,11 @@
  *
  * In: the store and a batch of changes that is about to be proposed (allocate), or the store alone for missing
  * allocations (networkReconciler). Out: the completed batch, so that a task is created together with its address; or
- * further changes. When something can't be allocated, the waiting task's status gives the reason. The allocator has
- * no state: the store's claims say what is in use, and refuse a log entry that assigns something which a concurrent
- * entry has assigned already.
+ * further changes. When something can't be allocated, the waiting task's status gives the reason. On a full
+ * network, tasks that get a node take the addresses of tasks that have none (model/networks/address-supply.ts).
+ *
+ * The allocator has no state: the store's claims say what is in use, and refuse a log entry that assigns something
+ * which a concurrent entry has assigned already.
  */
 
 import { dataPlaneOf, hasRoutingMesh } from '../../proto/networks/data-plane.ts';
@@ -19,7 +21,9 @@ import { sameValue } from '../../proto/objects/spec-normalization.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import { hostOf } from '../../proto/syntax/ip-address.ts';
 import type { Change, ChangeOf } from '../model/change.ts';
+import { haveSubnets, isFull, waitsOnFullNetwork } from '../model/networks/address-supply.ts';
 import { clusterAttachments, hasAddresses, ingressNetwork } from '../model/networks/network-attachment.ts';
+import { hasEndpoint } from '../model/networks/service-addresses.ts';
 import {
   earlier,
   nothing,
@@ -31,9 +35,8 @@ import type { StoreEvent } from '../model/store-event.ts';
 import { isRecent } from '../model/stored-time.ts';
 import type { Kind } from '../model/tables.ts';
 import { addressCooldownMs, type View } from '../model/view.ts';
-import { AllocationBatch } from './allocation-batch.ts';
+import { AllocationBatch, isAssignment } from './allocation-batch.ts';
 import { isAllocated } from './ipam.ts';
-import { hasEndpoint } from './service-addresses.ts';
 
 /**
  * The changes with allocations for new networks, services and tasks, followed by changes of their nodes. The order is
@@ -53,7 +56,7 @@ export function allocate(view: View, changes: readonly Change[], now: number): C
     if (next) finished.push(next);
   }
   for (const change of batch.nodeChanges()) finished.push(change);
-  return finished;
+  return batch.reclaimChanges().concat(finished);
 }
 
 function hasKind(changes: readonly Change[], kind: Kind): boolean {
@@ -75,8 +78,7 @@ function withAddresses(batch: AllocationBatch, change: ChangeOf<'task'>): Change
   if (change.op === 'create') {
     return { ...change, object: { ...change.object, ...batch.allocateAddresses(change.object) } };
   }
-  if (change.op !== 'merge' || change.fields.Status?.State !== 'assigned') return change;
-  return batch.allocateForAssignment(change);
+  return isAssignment(change) ? batch.reclaiming(() => batch.allocateForAssignment(change)) : change;
 }
 
 // ---------------------------------------------------------------- as a reconciler
@@ -87,6 +89,8 @@ const subnetsKey = 'subnets';
 const everythingKey = 'everything';
 /** Missing allocations of waiting tasks and their services. */
 const waitingKey = 'waiting';
+/** Addresses that nodes no longer need on full networks. */
+const fullKey = 'full';
 /** Allocations that one node no longer needs. */
 const nodePrefix = 'node/';
 
@@ -106,6 +110,7 @@ export function networkReconciler(): Reconciler {
       if (key === subnetsKey) return { changes: allocateMissingSubnets(view, now) };
       if (key === waitingKey)
         return { changes: allocateForWaiting(view, new AllocationBatch(view, [], now), now) };
+      if (key === fullKey) return { changes: releaseOnFullNetworks(view, now) };
       if (key === everythingKey) return allocateEverythingMissing(view, now);
       return nodeChange(view, key.slice(nodePrefix.length) as NodeId, undefined, now);
     },
@@ -113,7 +118,7 @@ export function networkReconciler(): Reconciler {
 }
 
 function isPartOfEverything(key: string): boolean {
-  return key === waitingKey || key.startsWith(nodePrefix);
+  return key === waitingKey || key === fullKey || key.startsWith(nodePrefix);
 }
 
 function keysFor(event: StoreEvent, view: View): string[] {
@@ -128,7 +133,10 @@ function keysFor(event: StoreEvent, view: View): string[] {
       if (event.op === 'remove') return event.object.Endpoint.VirtualIPs ? [waitingKey] : [];
       if (isFirstIngressService(event.object, event.previous, view)) return [everythingKey];
       const wasServed = event.previous === undefined || hasEndpoint(view, event.previous);
-      return hasEndpoint(view, event.object) ? (wasServed ? [] : [waitingKey]) : [everythingKey];
+      if (!hasEndpoint(view, event.object)) return [everythingKey];
+      return wasServed && !hasReleased(event.previous?.Endpoint.VirtualIPs, event.object.Endpoint.VirtualIPs)
+        ? []
+        : [waitingKey];
     }
     case 'task': {
       const { object, op } = event;
@@ -136,14 +144,20 @@ function keysFor(event: StoreEvent, view: View): string[] {
       const isOnNode = object.NodeID !== undefined && hasEnded && object.NetworksAttachments?.length;
       return [
         ...(concernsAddresses(object, op === 'remove', view) ? [waitingKey] : []),
+        ...(waitsOnFullNetwork(view, object) ? [fullKey] : []),
         ...(isOnNode ? [nodePrefix + object.NodeID] : []),
       ];
     }
     case 'node': {
       const { object, previous, op } = event;
-      if (op === 'remove') return [];
+      if (op === 'remove') return object.Attachments?.length ? [waitingKey] : [];
       const containersChanged = object.ContainerAttachments !== previous?.ContainerAttachments;
       const own = containersChanged || object.Problems !== previous?.Problems ? [nodePrefix + object.ID] : [];
+      if (
+        hasReleased(previous?.Attachments, object.Attachments) ||
+        hasReleased(previous?.ContainerAddresses, object.ContainerAddresses)
+      )
+        own.push(waitingKey);
       if (!hasRoutingMesh(dataPlaneOf(object))) return own;
       const isNew = !previous || !hasRoutingMesh(dataPlaneOf(previous));
       const joinsMesh = isNew && view.find('service', 'ingress', 'true').length > 0;
@@ -172,6 +186,24 @@ function concernsAddresses(task: Task, isRemoved: boolean, view: View): boolean 
   return task.Status.State === 'pending' && lacksAddress(view, task);
 }
 
+function hasReleased(
+  before: readonly { NetworkID: NetworkId }[] = [],
+  after: readonly { NetworkID: NetworkId }[] = [],
+): boolean {
+  if (before === after) return false;
+  return (
+    after.length < before.length ||
+    before.some((old) => !after.some((one) => one.NetworkID === old.NetworkID))
+  );
+}
+
+function releaseOnFullNetworks(view: View, now: number): Change[] {
+  return view
+    .list('node')
+    .filter(({ Attachments = [] }) => Attachments.some(({ NetworkID }) => isFull(view, NetworkID)))
+    .flatMap((node) => nodeChange(view, node.ID, undefined, now).changes);
+}
+
 function lacksAddress(view: View, task: Task): boolean {
   const spec = view.get('revision', task.RevisionID)?.Spec;
   return spec !== undefined && !hasAddresses(task, clusterAttachments(view, spec));
@@ -192,19 +224,26 @@ function allocateMissingSubnets(view: View, now: number): Change[] {
 function allocateEverythingMissing(view: View, now: number): Reconciliation {
   const batch = new AllocationBatch(view, [], now);
   const services = view.list('service').filter((service) => !hasEndpoint(view, service));
-  const endpoints = services.flatMap((service) => endpointChange(batch, service));
-  const waiting = allocateForWaiting(view, batch, now);
+  const waiting = allocateForWaiting(view, batch, now, services);
   const nodes = view.list('node').map((node) => nodeChange(view, node.ID, batch, now));
   const wakeAt = nodes.reduce<number | undefined>((first, one) => earlier(first, one.wakeAt), undefined);
-  return reconciliation([...endpoints, ...waiting, ...nodes.flatMap((one) => one.changes)], wakeAt);
+  return reconciliation([...waiting, ...nodes.flatMap((one) => one.changes)], wakeAt);
 }
 
-/** Allocates addresses for waiting tasks, and the endpoints of their services. */
-function allocateForWaiting(view: View, batch: AllocationBatch, now: number): Change[] {
+/** Allocates addresses for waiting tasks, and the endpoints of their services and of `others`. */
+function allocateForWaiting(
+  view: View,
+  batch: AllocationBatch,
+  now: number,
+  others: readonly Service[] = [],
+): Change[] {
   const waiting = view.find('task', 'state', 'pending').filter((task) => lacksAddress(view, task));
-  const services = [...new Set(waiting.map((task) => task.ServiceID))].flatMap((id) => {
-    const service = batch.get('service', id);
-    return service && !hasEndpoint(view, service) ? endpointChange(batch, service) : [];
+  const ids = new Set([...others.map(({ ID }) => ID), ...waiting.map((task) => task.ServiceID)]);
+  const services = [...ids].flatMap((id) => {
+    const service = view.get('service', id);
+    return service && !hasEndpoint(view, service)
+      ? batch.reclaiming(() => endpointChange(batch, service))
+      : [];
   });
   const tasks = waiting.flatMap((task): Change[] => {
     const { NetworksAttachments, Status } = batch.allocateAddresses(task);
@@ -212,11 +251,24 @@ function allocateForWaiting(view: View, batch: AllocationBatch, now: number): Ch
     const isNew = NetworksAttachments.some(
       (one) => one.Addresses.length > 0 && !sameValue(one, attachmentOf(task, one.NetworkID)),
     );
-    if (!isNew && Status.Err === task.Status.Err) return [];
+    if (!isNew && (Status.Err === task.Status.Err || isExplainedByScheduler(view, batch, task))) return [];
     const fields = { NetworksAttachments, Status: { ...Status, Timestamp: new Date(now).toISOString() } };
     return [{ op: 'merge', kind: 'task', id: task.ID, fields }];
   });
-  return [...services, ...tasks];
+  return [...batch.reclaimChanges(), ...services, ...tasks];
+}
+
+/** Whether the task's reason is up to date: the scheduler explains a lack of addresses once the subnets exist. */
+function isExplainedByScheduler(
+  view: View,
+  batch: AllocationBatch,
+  { ServiceID, RevisionID }: Task,
+): boolean {
+  const isSame = sameValue(
+    batch.get('service', ServiceID)?.Endpoint,
+    view.get('service', ServiceID)?.Endpoint,
+  );
+  return isSame && haveSubnets(clusterAttachments(view, view.get('revision', RevisionID)!.Spec));
 }
 
 function attachmentOf(task: Task, network: NetworkId): NetworkAttachment | undefined {
@@ -231,7 +283,8 @@ function endpointChange(batch: AllocationBatch, service: Service): Change[] {
 
 /**
  * Updates a node's own addresses. It keeps those on the networks of its tasks, and for a while those of ended tasks,
- * because their replacements often run on the same node. With a batch it also gets missing ones.
+ * because their replacements often run on the same node, unless the network is full. With a batch it also gets missing
+ * ones.
  */
 function nodeChange(view: View, id: NodeId, batch: AllocationBatch | undefined, now: number): Reconciliation {
   const node = view.get('node', id);
@@ -299,11 +352,13 @@ function neededUntil(view: View, node: ClusterNode, now: number): Map<NetworkId,
     if (blockingProblem(node, [NetworkID])) needed.set(NetworkID, Number.POSITIVE_INFINITY);
   }
   for (const task of view.find('task', 'node', node.ID)) {
+    // A task of a global service names its node before it is assigned.
+    if (task.Status.State === 'pending') continue;
     const hasEnded = isTerminal(task.Status.State);
     const { EndedAt = 0 } = task.Private;
     const restUntil = isRecent(EndedAt, addressCooldownMs, now) ? EndedAt + addressCooldownMs : 0;
-    const until = hasEnded ? restUntil : Number.POSITIVE_INFINITY;
     for (const { NetworkID } of task.NetworksAttachments ?? []) {
+      const until = hasEnded ? (isFull(view, NetworkID) ? 0 : restUntil) : Number.POSITIVE_INFINITY;
       needed.set(NetworkID, Math.max(until, needed.get(NetworkID) ?? 0));
     }
   }

@@ -5,8 +5,12 @@
  *
  * Each slot is tried once in an update. It is busy until its new task runs or has ended, and for the update's delay
  * after that. At most `Parallelism` slots are busy at a time.
+ *
+ * A slot whose new task has no suitable node does not hold up the others, unless the update has stopped a task for it.
+ * If the slot was waiting before, it is not busy. If its old task still serves, it is tried again after the others.
  */
 import type { Service, Task, UpdateConfig, UpdateState, UpdateStatus } from '../../proto/objects/objects.ts';
+import { isTerminal } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
 import { earlier, nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
 import { isBlockedByReplaced } from '../model/services/blocked-replacement.ts';
@@ -17,10 +21,20 @@ import { withCurrentReplicas } from '../model/services/replica-count.ts';
 import { withRecord } from '../model/services/service-changes.ts';
 import { isAttempt, settledAtMs, updateTimes } from '../model/services/update-progress.ts';
 import { beganAt } from '../model/stored-time.ts';
+import { mayClaim } from '../model/volumes/claims.ts';
 import { slotsAtATime } from './batching.ts';
 import { mustStopFirst } from './slot/partition-policy.ts';
 import { createTask, type ServiceContext, stopTask } from './slot/service-context.ts';
-import { endedByItself, isActive, isPaused, isRollingOut, isServing, lastActiveTask } from './slot/slot.ts';
+import {
+  createdAtMs,
+  endedByItself,
+  isActive,
+  isAssigned,
+  isPaused,
+  isRollingOut,
+  isServing,
+  lastActiveTask,
+} from './slot/slot.ts';
 import { awaitsStop, type SlotRepair } from './slot/slot-repair.ts';
 
 interface SlotProgress {
@@ -31,6 +45,8 @@ interface SlotProgress {
   readonly isDirty: boolean;
   /** Tasks that this update created in the slot. */
   readonly attempts: readonly Task[];
+  /** Whether this update has withdrawn a new task that had no suitable node. That task is no attempt. */
+  readonly isPostponed: boolean;
   /** The time until which the slot is busy; infinite when unknown. */
   readonly busyUntil: number;
 }
@@ -70,8 +86,10 @@ export function rollOut(context: ServiceContext, plans: readonly SlotRepair[]): 
   }
   // No running task is stopped for one that could not start.
   if (unmet.length > 0) return nothing;
+  const postponed = postpone(context, slots, settings);
+  if (postponed.changes.length > 0) return postponed;
   const next = advance(context, slots, settings);
-  return reconciliation(next.changes, earlier(next.wakeAt, blocked.wakeAt));
+  return reconciliation(next.changes, [blocked.wakeAt, postponed.wakeAt].reduce(earlier, next.wakeAt));
 }
 
 const updatingMessage = 'update in progress';
@@ -101,13 +119,18 @@ function slotProgress(context: ServiceContext, plan: SlotRepair, settings: Setti
   const outdated = active.filter((task) => context.isDirty(task));
   // Managers' clocks differ: a task that is older than a dirty one was created by an earlier update.
   const recent = tasks.slice(tasks.findLastIndex((task) => context.isDirty(task)) + 1);
-  const attempts = recent.filter((task) => isAttempt(context.service, task));
+  const created = recent.filter((task) => isAttempt(context.service, task));
+  const attempts = created.filter((task) => !task.Private.IsWithdrawn);
   const last = lastActiveTask(tasks);
   const isDirtyAndFinished = plan.state === 'finished' && last !== undefined && context.isDirty(last);
   const isOutdated = active.length === 0 ? isDirtyAndFinished : outdated.length === active.length;
   const isDirty = plan.mayReplace && isOutdated;
   const isUnsettled = active.some(
-    (task) => task.Private.Cause === 'update' && settledAtMs(task) === undefined && !outdated.includes(task),
+    (task) =>
+      task.Private.Cause === 'update' &&
+      settledAtMs(task) === undefined &&
+      !outdated.includes(task) &&
+      !stillWaits(task),
   );
   const lastSettled = latest(attempts.map(settledAtMs));
   const busyUntil = isUnsettled
@@ -115,7 +138,16 @@ function slotProgress(context: ServiceContext, plan: SlotRepair, settings: Setti
     : lastSettled === undefined
       ? 0
       : beganAt(lastSettled, context) + settings.delayMs;
-  return { plan, outdated, isDirty, attempts, busyUntil };
+  return { plan, outdated, isDirty, attempts, isPostponed: attempts.length < created.length, busyUntil };
+}
+
+function isUnschedulable({ Status }: Task): boolean {
+  return Status.State === 'pending' && Status.Err !== undefined;
+}
+
+/** Whether a new task waits for a node, as its slot did before the update. */
+function stillWaits(task: Task): boolean {
+  return task.Private.WasSlotWaiting === true && isUnschedulable(task);
 }
 
 function latest(times: readonly (number | undefined)[]): number | undefined {
@@ -136,9 +168,9 @@ function needsReplacement(progress: SlotProgress): boolean {
 // ---------------------------------------------------------------- failures
 
 /**
- * Ends new tasks that would wait for ever, because the old task of their slot holds what they need. When the new one
+ * Acts on new tasks that would wait for ever, because the old task of their slot holds what they need. When the new one
  * was to start first, that is a failure of the update; otherwise the update can now stop the old one first. They get
- * the monitoring period to start, because an earlier task of the service may still be stopping on another node.
+ * the monitoring period to start after the last earlier task of the service has stopped.
  */
 function endBlocked(
   context: ServiceContext,
@@ -147,18 +179,25 @@ function endBlocked(
 ): Reconciliation {
   const tasks = slots.flatMap(({ plan }) => plan.slot.tasks);
   const blocked = tasks.filter((task) => isActive(task) && isBlockedByReplaced(task));
-  if (blocked.length === 0) return nothing;
+  if (blocked.length === 0 || tasks.some((task) => isStopping(context, task))) return nothing;
   const created = blocked.map(({ CreatedAt }) => Date.parse(CreatedAt));
   const lastChange = latest([...created, ...tasks.map(({ Private }) => Private.EndedAt)]) ?? 0;
   const dueAt = beganAt(lastChange, context) + monitorMs;
   if (dueAt > context.now) return { changes: [], wakeAt: dueAt };
   const Timestamp = new Date(context.now).toISOString();
-  const changes = blocked.slice(0, slotsAtATime).map((task): Change => {
+  const changes = blocked.slice(0, slotsAtATime).flatMap((task): Change | Change[] => {
+    const old = context.view.get('task', task.Private.TakesOver);
+    if (old) return isActive(old) ? stopTask(context, old, `task ${task.ID} needs its address`) : [];
     if (!isStartFirst) return stopTask(context, task, 'the old task is stopped first');
     const Status = { ...task.Status, Timestamp, State: 'rejected' as const };
     return { op: 'merge', kind: 'task', id: task.ID, fields: { Status } };
   });
   return { changes };
+}
+
+function isStopping({ view }: ServiceContext, task: Task): boolean {
+  if (isActive(task) || !isAssigned(task) || isTerminal(task.Status.State)) return false;
+  return view.get('node', task.NodeID)?.Status.State === 'ready';
 }
 
 /** The task whose failure exceeds the allowed ratio, if there is one. */
@@ -235,6 +274,35 @@ function begin({ service, now }: ServiceContext): Reconciliation {
   return { changes: [{ op: 'update', kind: 'service', object: { ...service, UpdateStatus } }] };
 }
 
+/**
+ * Withdraws new tasks that have had no suitable node for the monitoring period while the old task serves, so that other
+ * slots get their turn. If they stayed, too many old tasks would stop at the moment when their nodes become suitable.
+ */
+function postpone(
+  context: ServiceContext,
+  slots: readonly SlotProgress[],
+  settings: Settings,
+): Reconciliation {
+  const { Spec } = context.service;
+  // In other services, no slot has a suitable node if one slot has none.
+  const slotsDiffer = Spec.Mode.Global || mayClaim(Spec) || Spec.TaskTemplate.Resources?.Reservations;
+  const hasOthers = slotsDiffer && slots.some((progress) => isUntried(progress) && !progress.isPostponed);
+  const waiting = slots
+    .filter((progress) => (hasOthers || !progress.plan.mayReplace) && isServingNow(progress))
+    .filter(({ plan }) => plan.changes.length === 0)
+    .flatMap(({ attempts }) => attempts)
+    .filter((task) => isActive(task) && isUnschedulable(task) && !isBlockedByReplaced(task));
+  const dueAt = (task: Task) => beganAt(createdAtMs(task), context) + settings.monitorMs;
+  const changes = waiting
+    .filter((task) => dueAt(task) <= context.now)
+    .slice(0, slotsAtATime)
+    .flatMap((task): Change[] => [
+      { op: 'update', kind: 'task', object: { ...task, Private: { ...task.Private, IsWithdrawn: true } } },
+      stopTask(context, task, 'it has no suitable node, so its slot is updated later'),
+    ]);
+  return reconciliation(changes, waiting.map(dueAt).reduce<number | undefined>(earlier, undefined));
+}
+
 function advance(
   context: ServiceContext,
   slots: readonly SlotProgress[],
@@ -248,7 +316,11 @@ function advance(
   const available = Math.max(0, settings.parallelism - busy.length - repairing.length);
   const next = open
     .filter((progress) => progress.plan.changes.length === 0)
-    .sort((left, right) => Number(isServingNow(left)) - Number(isServingNow(right)))
+    .sort(
+      (left, right) =>
+        Number(isServingNow(left)) - Number(isServingNow(right)) ||
+        Number(left.isPostponed) - Number(right.isPostponed),
+    )
     .slice(0, Math.min(available, slotsAtATime));
   const changes = next.flatMap((progress) => replace(context, progress, settings));
   const delayEndsAt = busy
@@ -258,7 +330,9 @@ function advance(
   const isPending = slots.some(
     (progress) => needsReplacement(progress) || progress.busyUntil === Number.POSITIVE_INFINITY,
   );
-  if (isPending) return reconciliation(changes, delayEndsAt);
+  // An update is not complete before one of its tasks has shown that the new spec works.
+  const isUnproven = slots.length > 0 && slots.every(({ attempts }) => attempts.some(stillWaits));
+  if (isPending || isUnproven) return reconciliation(changes, delayEndsAt);
   return complete(context, slots, settings);
 }
 
@@ -274,10 +348,12 @@ function replace(context: ServiceContext, progress: SlotProgress, settings: Sett
   const stopped = progress.outdated.filter((task) => !isServing(task));
   const serving = progress.outdated.find(isServing);
   const replaced = progress.outdated.at(-1) ?? slot.tasks.at(-1);
+  const wasWaiting = progress.outdated.length > 0 && !progress.outdated.some(isAssigned);
   const creation = createTask(context, slot.place, {
     ...(replaced ? { replaces: replaced.ID } : {}),
     takesOver: settings.isStartFirst ? undefined : serving?.ID,
     cause: 'update',
+    marks: wasWaiting ? { WasSlotWaiting: true } : {},
     waits: awaitsStop(context, slot, stopped),
     reason: replaced && `replaces task ${replaced.ID} in a rolling update`,
   });

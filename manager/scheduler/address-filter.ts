@@ -5,7 +5,7 @@ import { isIngressPort } from '../../proto/networks/published-ports.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { NodeFilter, PlacementRequest } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
-import { hasOrHave, nodes, whyUnable } from './phrases.ts';
+import { hasOrHave, nodes, whyUnable } from './unschedulable-reason.ts';
 
 /** Earlier engines forward packets that a neighbour addresses to 127.0.0.1. Only a neighbour could probe that. */
 const firstGuardingEngine = 28;

@@ -7,15 +7,16 @@ import { canEncrypt, hasRoutingMesh, networkKey } from '../../proto/networks/dat
 import { blockingProblem } from '../../proto/networks/node-problems.ts';
 import { isIngressPort, needsIngress } from '../../proto/networks/published-ports.ts';
 import { dataPlaneMissingLabel } from '../../proto/objects/node-labels.ts';
-import { encryptedOption, type PortConfig } from '../../proto/objects/objects.ts';
+import { encryptedOption, type PortConfig, type Service } from '../../proto/objects/objects.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
+import type { AddressSupply } from '../model/networks/address-supply.ts';
 import { type Attachment, clusterAttachments, ingressNetwork } from '../model/networks/network-attachment.ts';
 import { whyNewPortFails } from '../model/networks/node-obstacles.ts';
 import type { NodeFilter, PlacementRequest } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
-import { hasOrHave, nodes, whyUnable } from './phrases.ts';
+import { hasOrHave, nodes, whyUnable } from './unschedulable-reason.ts';
 
 /**
  * Ports published in ingress mode must work on every node, or the service is not placed. Nodes with a routing mesh
@@ -194,4 +195,18 @@ function describePlane(entry: NodeEntry): string {
     default:
       return missing === '' ? ' (an engine of its own)' : ` (an engine of its own: ${missing})`;
   }
+}
+
+/** The task and its node each need an address on every network of the task. */
+export function freeAddresses(
+  supply: AddressSupply,
+  attachments: readonly Attachment[],
+  service: Service | undefined,
+): NodeFilter {
+  const lacking = ({ node }: NodeEntry) => supply.lacking(attachments, service, node);
+  return {
+    isStatic: false,
+    passes: (entry) => lacking(entry) === undefined,
+    explain: (failed) => [...new Set(failed.map(lacking))].map((network) => supply.explain(network!)),
+  };
 }

@@ -28,7 +28,7 @@ import {
   workingNetworks,
 } from './network-filters.ts';
 import { hostPortsOf, type NodeEntry } from './node-table.ts';
-import { hasOrHave, nodes, whyUnable } from './phrases.ts';
+import { hasOrHave, nodes, whyUnable } from './unschedulable-reason.ts';
 
 /** In the order in which they are applied. */
 const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | undefined)[] = [

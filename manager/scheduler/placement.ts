@@ -9,12 +9,14 @@ import type { ServiceSpec, Task } from '../../proto/objects/objects.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { Change } from '../model/change.ts';
+import { AddressSupply } from '../model/networks/address-supply.ts';
 import { slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { ownerDown, ownerUnsuitable } from '../model/volumes/wait-reasons.ts';
 import type { NodeFilter } from './filter-types.ts';
 import { LeastLoadedNodes } from './least-loaded.ts';
-import { type Claim, claimOf, type NodeEntry, type NodeTable } from './node-table.ts';
+import { freeAddresses } from './network-filters.ts';
+import { type Claim, claimOf, isWanted, type NodeEntry, type NodeTable } from './node-table.ts';
 import { filtersFor, isAvailable, pickGeneric, staticFilterKey } from './placement-filters.ts';
 import { failuresToAvoid, Spread } from './spread.ts';
 import { type LinkedGroups, needsResources, type TaskGroup } from './task-groups.ts';
@@ -27,6 +29,7 @@ const confirmedMessage = 'scheduler confirmed task can run on preassigned node';
 /** A task with the claim on its chosen node. */
 interface Placement {
   readonly task: Task;
+  readonly group: TaskGroup;
   readonly claim: Claim;
 }
 
@@ -37,6 +40,7 @@ export class PlacementAttempt {
   readonly #newId: NewId;
   readonly #entries: readonly NodeEntry[];
   readonly #volumes: VolumePlacement;
+  #addresses: AddressSupply;
   readonly #placed: Placement[] = [];
   readonly #eligible = new Map<string, Set<NodeEntry>>();
   readonly #leastLoaded = new Map<Set<NodeEntry>, LeastLoadedNodes>();
@@ -48,6 +52,7 @@ export class PlacementAttempt {
     this.#now = now;
     this.#entries = entries;
     this.#volumes = new VolumePlacement(view, newId);
+    this.#addresses = new AddressSupply(view);
     this.#newId = newId;
   }
 
@@ -103,15 +108,15 @@ export class PlacementAttempt {
   #withReplacedFreed<T>(task: Task, act: () => T): T {
     const { TakesOver } = task.Private;
     const claim = TakesOver && this.#nodes.claim(TakesOver);
-    return claim ? this.#whileFreed(claim, act) : act();
+    return claim ? this.#whileFreed([claim], act) : act();
   }
 
-  #whileFreed<T>(claim: Claim, act: () => T): T {
-    this.#nodes.giveBack(claim);
+  #whileFreed<T>(claims: readonly Claim[], act: () => T): T {
+    for (const claim of claims) this.#nodes.giveBack(claim);
     try {
       return act();
     } finally {
-      this.#nodes.take(claim);
+      for (const claim of claims) this.#nodes.take(claim);
     }
   }
 
@@ -175,20 +180,31 @@ export class PlacementAttempt {
     return refusal && ownerUnsuitable(this.#view, name, entry.node, refusal);
   }
 
-  /** Whether the task could start on the node of another task of its slot if that one had stopped. */
+  /** Whether the task would have a suitable node if another task of its slot had stopped. */
   isBlockedInSlot(group: TaskGroup, task: Task): boolean {
-    if (!needsResources(group) || task.Private.TakesOver) return false;
-    const claims = this.#view
+    const isLimited = needsResources(group) || group.spec.TaskTemplate.Placement?.MaxReplicas;
+    if (!isLimited && group.attachments.length === 0) return false;
+    const others = this.#view
       .find('task', 'slot', slotKey(task))
-      .flatMap(({ ID }) => this.#nodes.claim(ID) ?? [])
-      .filter(({ entry }) => task.NodeID === undefined || task.NodeID === entry.id);
+      .filter((other) => isWanted(other) && this.#nodes.claim(other.ID)?.entry.node.Status.State === 'ready');
     // Most waiting tasks are alone in their slot, and there may be very many of them.
-    if (claims.length === 0) return false;
-    const filters = this.#filtersOf(group, task);
-    if (typeof filters === 'string') return false;
-    return claims.some((claim) =>
-      this.#whileFreed(claim, () => filters.every((filter) => filter.passes(claim.entry))),
+    return others.length > 0 && this.fitsWithout(others, group, task);
+  }
+
+  /** Whether the task would have a suitable node if the tasks `ended`, which are on nodes, had ended. */
+  fitsWithout(ended: readonly Task[], group: TaskGroup, task: Task): boolean {
+    const claims = ended.flatMap(({ ID }) =>
+      ID === task.Private.TakesOver ? [] : (this.#nodes.claim(ID) ?? []),
     );
+    const addresses = this.#addresses;
+    this.#addresses = new AddressSupply(this.#view, ended);
+    try {
+      for (const placed of this.#placed)
+        this.#addresses.take(placed.group.attachments, placed.claim.entry.node);
+      return this.#whileFreed(claims, () => this.reason(group, task) === undefined);
+    } finally {
+      this.#addresses = addresses;
+    }
   }
 
   /**
@@ -300,7 +316,12 @@ export class PlacementAttempt {
   /** The filters for a group, or an error message for users when its spec is invalid. */
   #filtersOf(group: TaskGroup, task: Task): NodeFilter[] | string {
     try {
-      return filtersFor({ view: this.#view, table: this.#nodes, task, spec: group.spec });
+      const filters = filtersFor({ view: this.#view, table: this.#nodes, task, spec: group.spec });
+      if (group.attachments.length > 0)
+        filters.push(
+          freeAddresses(this.#addresses, group.attachments, this.#view.get('service', task.ServiceID)),
+        );
+      return filters;
     } catch (error) {
       return messageOf(error);
     }
@@ -310,7 +331,8 @@ export class PlacementAttempt {
     const generic = group.asksGeneric ? pickGeneric(entry, group.spec) : undefined;
     const claim = claimOf(task, group.demand, entry, generic);
     this.#nodes.take(claim);
-    this.#placed.push({ task, claim });
+    this.#addresses.take(group.attachments, entry.node);
+    this.#placed.push({ task, group, claim });
     if (group.volumes.length > 0) this.#volumes.reserve(group, entry.node);
   }
 }

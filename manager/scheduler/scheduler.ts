@@ -2,12 +2,13 @@
  * The scheduler: assigns waiting tasks to nodes, or explains why no node is suitable.
  *
  * In: the store, the waiting tasks, the node table, the time. Out: a change for each task that is placed, or whose
- * reason for waiting has changed. It does not move tasks that have a node, reserves nothing for later, and has no
- * state except the node table, which follows the store.
+ * reason for waiting has changed. It does not move tasks that have started (see preemption.ts), reserves nothing for
+ * later, and has no state except the node table, which follows the store.
  */
 
 import type { NewId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
+import { sameValue } from '../../proto/objects/spec-normalization.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
@@ -15,6 +16,7 @@ import type { StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
 import { mayClaim } from '../model/volumes/claims.ts';
 import { isWanted, NodeTable } from './node-table.ts';
+import { concernsDependencies } from './preemption.ts';
 import { SchedulingPass } from './scheduling-pass.ts';
 
 /**
@@ -47,7 +49,7 @@ export function schedulerReconciler(): Reconciler {
     name: 'scheduler',
     keysFor(event, view) {
       table?.apply(event, view);
-      return mayUnblock(event) ? pendingKeys : noKeys;
+      return mayUnblock(event) || concernsDependencies(event, view) ? pendingKeys : noKeys;
     },
     allKeys(view) {
       table = NodeTable.build(view);
@@ -64,7 +66,11 @@ export function schedulerReconciler(): Reconciler {
 
 function nextBatch(pass: SchedulingPass, now: number): Reconciliation {
   const changes = pass.next(now, tasksAtATime);
-  return pass.isOver ? { changes } : { changes, rest: (later) => nextBatch(pass, later) };
+  if (!pass.isOver) return { changes, rest: (later) => nextBatch(pass, later) };
+  if (!pass.hasUnplaced) return { changes };
+  // Evictions are decided when the assignments are stored.
+  const evictions = (at: number) => ({ changes: pass.evictions(at) });
+  return changes.length === 0 ? evictions(now) : { changes, rest: evictions };
 }
 
 /** Whether an event may allow a waiting task to be placed, or change the reason why it waits. */
@@ -74,7 +80,15 @@ function mayUnblock(event: StoreEvent): boolean {
     case 'volume':
       return true;
     case 'service':
-      return event.op !== 'create' && (mayClaim(event.object.Spec) || mayClaim(event.previous!.Spec));
+      if (event.op === 'create') return false;
+      return (
+        mayClaim(event.object.Spec) ||
+        mayClaim(event.previous!.Spec) ||
+        !sameValue(
+          event.previous!.Endpoint.VirtualIPs,
+          event.op === 'remove' ? undefined : event.object.Endpoint.VirtualIPs,
+        )
+      );
     case 'network':
       return event.op !== 'remove' && event.object.IPAMOptions !== event.previous?.IPAMOptions;
     case 'task': {

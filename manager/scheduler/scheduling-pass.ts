@@ -12,11 +12,13 @@ import { blockedReason, isBlockedByReplaced } from '../model/services/blocked-re
 import type { View } from '../model/view.ts';
 import type { NodeTable } from './node-table.ts';
 import { PlacementAttempt } from './placement.ts';
+import { preempt } from './preemption.ts';
 import {
   byChoice,
   groupByRevision,
   type LinkedGroups,
   linkedByNetworks,
+  ranks,
   stillWaiting,
   type TaskGroup,
 } from './task-groups.ts';
@@ -78,7 +80,23 @@ export class SchedulingPass {
         if (tasks.length > 0) parts.push({ group, tasks, planeChoice });
       }
     }
-    this.#parts = parts;
+    this.#parts = parts.sort((left, right) => left.group.rank - right.group.rank);
+  }
+
+  get hasUnplaced(): boolean {
+    return this.#waiting.length > 0;
+  }
+
+  /** The evictions that make room for a task without a suitable node. To be called when the pass is over. */
+  evictions(now: number): Change[] {
+    const attempt = new PlacementAttempt(this.#view, this.#nodes, now, this.#newId);
+    const unplaced = this.#waiting.flatMap(({ group, tasks }) => {
+      const task = group.rank === ranks.held ? undefined : stillWaiting(this.#view, tasks[0]!, group);
+      return task
+        ? [{ task, fitsWithout: (ended: readonly Task[]) => attempt.fitsWithout(ended, group, task) }]
+        : [];
+    });
+    return preempt(this.#view, this.#nodes, unplaced);
   }
 
   /** Whether all tasks have been decided. */
@@ -159,7 +177,7 @@ export class SchedulingPass {
     const Timestamp = new Date(now).toISOString();
     return current.flatMap((task): Change[] => {
       const isBlocked = attempt.isBlockedInSlot(group, task);
-      const Err = isBlocked ? blockedReason(reason) : reason;
+      const Err = isBlocked ? blockedReason(reason, task.Private.TakesOver !== undefined) : reason;
       if (task.Status.Err === Err && isBlocked === isBlockedByReplaced(task)) return [];
       const { BlockedAt: _, ...rest } = task.Status;
       const Status = { ...rest, Timestamp, Err, ...(isBlocked && { BlockedAt: Timestamp }) };

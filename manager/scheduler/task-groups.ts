@@ -5,11 +5,13 @@
 
 import type { NetworkId, RevisionId } from '../../proto/objects/ids.ts';
 import type { ServiceSpec, Task } from '../../proto/objects/objects.ts';
+import { haveSubnets } from '../model/networks/address-supply.ts';
 import { type Attachment, clusterAttachments, hasAddresses } from '../model/networks/network-attachment.ts';
 import type { View } from '../model/view.ts';
 import { claimsOfSlot } from '../model/volumes/claims.ts';
 import { type Demand, isWanted, type NodeTable } from './node-table.ts';
 import { asksGeneric, filtersFor } from './placement-filters.ts';
+import { heldTest } from './preemption.ts';
 
 /** Tasks of one revision, which have the same requirements. */
 export interface TaskGroup {
@@ -20,7 +22,21 @@ export interface TaskGroup {
   readonly attachments: readonly Attachment[];
   /** The names of the volumes that decide on the node of each of its tasks. */
   readonly volumes: readonly string[];
+  /** Groups with a lower rank get scarce resources first. */
+  readonly rank: number;
   readonly tasks: Task[];
+}
+
+/** An update has stopped a task for its replacement, or will do so. A held task waits for its dependencies. */
+export const ranks = { replacement: 0, other: 1, held: 2 } as const;
+
+function rankOf({ Private }: Task, isHeld: boolean): number {
+  if (Private.TakesOver || (Private.Cause === 'update' && !Private.WasSlotWaiting)) return ranks.replacement;
+  return isHeld ? ranks.held : ranks.other;
+}
+
+function isAddressable(task: Task, { attachments }: TaskGroup): boolean {
+  return hasAddresses(task, attachments) || haveSubnets(attachments);
 }
 
 /** Whether the task waits for the scheduler. */
@@ -33,31 +49,33 @@ export function stillWaiting(view: View, task: Task, group: TaskGroup): Task | u
   const now = view.get('task', task.ID);
   if (now === task) return task;
   const isAlike = now?.RevisionID === group.revisionId && now.NodeID === task.NodeID;
-  return now && isAlike && isWaiting(now) && hasAddresses(now, group.attachments) ? now : undefined;
+  return now && isAlike && isWaiting(now) && isAddressable(now, group) ? now : undefined;
 }
 
 /**
- * Groups the tasks that can be scheduled, by revision: those that are to run, wait, and have the addresses that they
- * need.
+ * Groups the tasks that can be scheduled, by revision: those that are to run, wait, and have or can get their
+ * addresses.
  */
 export function groupByRevision(view: View, pending: readonly Task[], nodes: NodeTable): TaskGroup[] {
   const emptyGroups = new Map<RevisionId, TaskGroup | undefined>();
   const groups = new Map<string, TaskGroup>();
+  const isHeld = heldTest(view);
   for (const task of pending) {
     const { RevisionID } = task;
-    if (!isWaiting(task)) continue;
+    if (!isWaiting(task) || (task.Private.IsDeferred && isHeld(task))) continue;
     if (!emptyGroups.has(RevisionID)) emptyGroups.set(RevisionID, emptyGroup(view, RevisionID, nodes));
     const template = emptyGroups.get(RevisionID);
-    if (!template || !hasAddresses(task, template.attachments)) continue;
+    if (!template || !isAddressable(task, template)) continue;
     const volumes = claimsOfSlot(view, task, template.spec);
     const before = needsResources(template) ? task.Private.TakesOver : undefined;
     // A task that may need a particular node, or will use the resources of the task that it replaces, forms a group of
     // its own.
     const isAlone = volumes.length > 0 || task.Private.PreferredNode || before;
-    const key = isAlone ? task.ID : RevisionID;
+    const rank = rankOf(task, isHeld(task));
+    const key = isAlone ? task.ID : rank === ranks.other ? RevisionID : `${RevisionID}/${rank}`;
     const group = groups.get(key);
     if (group) group.tasks.push(task);
-    else groups.set(key, { ...template, volumes, tasks: [task] });
+    else groups.set(key, { ...template, volumes, rank, tasks: [task] });
   }
   return [...groups.values()];
 }
@@ -77,6 +95,7 @@ function emptyGroup(view: View, revisionId: RevisionId, nodes: NodeTable): TaskG
     asksGeneric: asksGeneric(spec),
     attachments: clusterAttachments(view, spec),
     volumes: [],
+    rank: ranks.other,
     tasks: [],
   };
 }

@@ -1,4 +1,6 @@
 /** Explains for users why tasks wait. Each node is counted under the first filter that it fails. */
+import { engineIdLabel } from '../../proto/objects/node-labels.ts';
+import type { ClusterNode } from '../../proto/objects/objects.ts';
 import type { NodeFilter } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
 
@@ -38,4 +40,20 @@ function explain(failures: readonly (readonly [NodeFilter, readonly NodeEntry[]]
 
 function nameOf(entry: NodeEntry): string {
   return `node ${entry.node.Description.Hostname || entry.id}`;
+}
+
+export function nodes(count: number): string {
+  return count === 1 ? '1 node' : `${count} nodes`;
+}
+
+/** The verb for this number of nodes. */
+export function hasOrHave(count: number): string {
+  return count === 1 ? 'has' : 'have';
+}
+
+/** Why a node's agent lacks a capability, as the object of hasOrHave. */
+export function whyUnable({ Description }: ClusterNode): string {
+  return Description.Engine.Labels[engineIdLabel] === undefined
+    ? "Docker's own agent"
+    : 'an older shoald without this feature: upgrade shoald there';
 }

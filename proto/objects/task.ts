@@ -91,8 +91,15 @@ export interface Task extends Meta<TaskId> {
     /**
      * Why it must leave its node although it runs there; `isUnreachable`: nothing can confirm that it has.
      * `isForVolume`: the user has moved or replaced its volume, and expects the service to run again afterwards.
+     * `isPreemption`: it waits for its dependencies, and a task that can start needs its resources.
      */
-    Eviction?: { Reason: string; isUnreachable?: true; isForVolume?: true };
+    Eviction?: { Reason: string; isUnreachable?: true; isForVolume?: true; isPreemption?: true };
+    /** It replaces a preempted task, and gets a node only when its dependencies are met. */
+    IsDeferred?: true;
+    /** Its slot had no task on a node when the update created it, so the update does not wait until it has a node. */
+    WasSlotWaiting?: true;
+    /** The update has stopped it because it had no suitable node, and tries its slot again later. */
+    IsWithdrawn?: true;
     /** Why it is moved to another node; its replacement is started first, while it still runs. */
     Move?: { Reason: string };
     /** It has ended, and a user has asked for another task in its slot, whatever the restart policy says. */

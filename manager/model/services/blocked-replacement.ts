@@ -1,5 +1,5 @@
 /**
- * A new task may need what the task that it replaces still holds: a host port, memory, a GPU. When an update starts
+ * A new task may need what the task that it replaces still holds: a host port, memory, a GPU, an address. When an update starts
  * the new task first, each then waits for the other. The scheduler writes this into the new task's status, and the
  * update acts on it.
  */
@@ -11,12 +11,11 @@ import { exclusiveVolume } from '../../../proto/options/volume-mounts.ts';
 import { modeName } from '../tables.ts';
 import type { View } from '../view.ts';
 
-const explanation =
-  'the task that it replaces holds what it needs, and stops only when this one runs: use the update order stop-first';
+const remedy = 'stops only when this one runs: use the update order stop-first';
 
 /** The error of such a task; `reason` says why no node is suitable. */
-export function blockedReason(reason: string): string {
-  return `${reason}; ${explanation}`;
+export function blockedReason(reason: string, isStopFirst = false): string {
+  return `${reason}; the task that it replaces holds what it needs, and ${isStopFirst ? 'is stopped first' : remedy}`;
 }
 
 /** Whether the scheduler has found that only the replaced task is in the way of `task`. */

@@ -18,8 +18,8 @@ const defaultDelayMs = 5_000;
 export function mayRestart(context: ServiceContext, slotTasks: readonly Task[], task: Task): boolean {
   const policy = policyOf(context, task);
   const condition = policy.Condition || 'any';
-  const isInterrupted =
-    task.Private.Eviction?.isForVolume && !endedByItself(task) && !context.service.JobStatus;
+  const { isForVolume, isPreemption } = task.Private.Eviction ?? {};
+  const isInterrupted = (isPreemption || (isForVolume && !context.service.JobStatus)) && !endedByItself(task);
   if (condition === 'none') return isInterrupted === true;
   // A completed job is not run again.
   const onlyFailures = condition === 'on-failure' || context.service.JobStatus !== undefined;

@@ -109,6 +109,7 @@ interface TaskOrigin {
   readonly startAt?: number | undefined;
   /** Whether an earlier task of the slot is still stopping and must be waited for. */
   readonly waits: boolean;
+  readonly marks?: Pick<Task['Private'], 'IsDeferred' | 'WasSlotWaiting'>;
   /** The reason for the new task, for users. */
   readonly reason?: string | undefined;
 }
@@ -141,6 +142,7 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
       ...(takesOver === undefined ? {} : { TakesOver: takesOver }),
       ...(cause === undefined ? {} : { Cause: cause }),
       ...(failures && { Failures: failures }),
+      ...origin.marks,
     },
   };
   return { op: 'create', kind: 'task', object: task };

@@ -69,10 +69,12 @@ export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = tru
   const candidates = chooseKept(context, healthy);
   const kept = candidates.filter((task) => !canBeReplaced(context, task, candidates));
   const dropped = healthy.filter((task) => !kept.includes(task));
-  const source = mayReplace ? taskToReplace(context, failed, kept) : undefined;
+  // A failed replacement on a paused node stays active, so that it is tried again when the node takes tasks.
+  const source = mayReplace || kept.length > 0 ? taskToReplace(context, failed, kept) : undefined;
   const delayedUntil = source && isStillDelayed(context, source) ? startsAt(context, source.task) : undefined;
+  const isPostponed = source !== undefined && (!mayReplace || delayedUntil !== undefined);
   const stopped = [...dropped, ...failed.map(({ task }) => task)].filter(
-    (task) => delayedUntil === undefined || task !== source?.task,
+    (task) => !isPostponed || task !== source?.task,
   );
   const reasons = new Map(failed.map(({ task, loss }) => [task, loss ?? `it ended (${task.Status.State})`]));
   const serving = kept.find(isServing);
@@ -81,8 +83,7 @@ export function repairSlot(context: ServiceContext, slot: Slot, mayReplace = tru
       ? stopForServing(context, task, serving)
       : stopTask(context, task, reasons.get(task) ?? stopReason(task, kept)),
   );
-  const replacement =
-    source && delayedUntil === undefined ? replaceTask(context, slot, source, stopped, kept) : undefined;
+  const replacement = source && !isPostponed ? replaceTask(context, slot, source, stopped, kept) : undefined;
   const isEmpty = kept.length === 0 && delayedUntil === undefined;
   const successor = replacement ?? (mayReplace && isEmpty ? requestedRestart(context, slot) : undefined);
   if (successor) changes.push(successor);
@@ -235,6 +236,10 @@ function replaceTask(
     cause:
       isUpdate || awaitsAttempt(context, slot, kept) ? 'update' : endedByItself(task) ? 'failure' : 'node',
     failures: endedByItself(task) ? failuresWith(task) : undefined,
+    marks: {
+      ...(task.Private.Eviction?.isPreemption && { IsDeferred: true }),
+      ...(isUpdate && task.Private.WasSlotWaiting && { WasSlotWaiting: true }),
+    },
     startAt,
     waits: awaitsStop(context, slot, stopped),
     reason: loss ?? `task ${task.ID} ended (${task.Status.State})`,

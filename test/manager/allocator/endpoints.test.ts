@@ -298,7 +298,9 @@ describe('allocator: the nodes’ own addresses', () => {
   it('when none is free, the task keeps waiting, and the reason is stored once', () => {
     const cluster = new Cluster({ small: { IPAMOptions: { Configs: [{ Subnet: '10.9.0.0/29' }] } } });
     cluster.node('h1').serve('web', ['small'], { EndpointSpec: { Mode: 'dnsrr' } });
-    cluster.tasks('web', ['t1', 't2', 't3', 't4', 't5']);
+    cluster.tasks('web', ['t1', 't2', 't3', 't4']);
+    cluster.node('h2');
+    for (const id of ['t2', 't3', 't4']) cluster.assign(id, 'h2');
     cluster.assign('t1', 'h1');
     const { Status, NodeID } = cluster.task('t1');
     assert.deepEqual([Status.State, NodeID, cluster.nodeAddresses('h1')], ['pending', undefined, []]);

@@ -27,7 +27,8 @@ function checkAlways(world: World, of: Plan): void {
   const inSwap = world
     .active(serviceId)
     .filter((task) => task.Private.Cause === 'update' && task.Private.RunningSince === undefined)
-    .filter((task) => world.image(task) === current);
+    // A slot that was waiting for a node interrupts nothing.
+    .filter((task) => world.image(task) === current && !task.Private.WasSlotWaiting);
   const limit = Math.max(of.update.Parallelism, of.rollback.Parallelism);
   assert.ok(inSwap.length <= limit, `${inSwap.length} tasks being updated at a time`);
   const more = world.unsettled().map((change) => JSON.stringify(change));

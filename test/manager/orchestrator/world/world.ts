@@ -4,6 +4,7 @@
  */
 
 import assert from 'node:assert/strict';
+import { allocate, networkReconciler } from '../../../../manager/allocator/allocator.ts';
 import { WakeQueue } from '../../../../manager/leader/wake-queue.ts';
 import type { Change } from '../../../../manager/model/change.ts';
 import type { Reconciler, Reconciliation } from '../../../../manager/model/reconciler-interface.ts';
@@ -13,6 +14,7 @@ import { slotKey } from '../../../../manager/model/tables.ts';
 import { autoscaler } from '../../../../manager/orchestrator/autoscale.ts';
 import { reconcilers as plain } from '../../../../manager/orchestrator/orchestrator.ts';
 import { isActive } from '../../../../manager/orchestrator/slot/slot.ts';
+import { schedulerReconciler } from '../../../../manager/scheduler/scheduler.ts';
 import { Store } from '../../../../manager/store/store.ts';
 import { volumeOwnership } from '../../../../manager/volumes/ownership.ts';
 import type { NodeId, RevisionId, ServiceId, TaskId } from '../../../../proto/objects/ids.ts';
@@ -41,9 +43,14 @@ export class World {
   /** Tasks' resource usage, as their agents would report it. */
   readonly usage = new Map<string, TaskUsage>();
   readonly #reconcilers = [...plain, volumeOwnership, autoscaler((id) => this.usage.get(id))];
-  #dirty = this.#reconcilers.map(() => new Set<string>());
+  #dirty: Set<string>[];
+  readonly #hasRealScheduler: boolean;
 
-  constructor(nodes: number | readonly ClusterNode[] = 3) {
+  /** `hasRealScheduler`: the product's scheduler and allocator place the tasks. */
+  constructor(nodes: number | readonly ClusterNode[] = 3, { hasRealScheduler = false } = {}) {
+    this.#hasRealScheduler = hasRealScheduler;
+    if (hasRealScheduler) this.#reconcilers.push(networkReconciler(), schedulerReconciler());
+    this.#dirty = this.#reconcilers.map(() => new Set());
     this.store.onCommit((commit) => this.#hear(commit));
     const made =
       typeof nodes === 'number' ? Array.from({ length: nodes }, (_, at) => makeNode(`n${at + 1}`)) : nodes;
@@ -65,7 +72,8 @@ export class World {
     }
   }
 
-  apply(changes: readonly Change[]): void {
+  apply(wanted: readonly Change[]): void {
+    const changes = this.#hasRealScheduler ? allocate(this.store, wanted, this.now) : wanted;
     this.#index += 1;
     const result = this.store.applyEntry(this.#index, { now: this.now, changes });
     assert.ok(result.ok, result.ok ? '' : result.message);
@@ -221,6 +229,7 @@ export class World {
 
   /** Assigns waiting tasks. */
   schedule(): this {
+    if (this.#hasRealScheduler) return this;
     const load = new Map<NodeId, number>();
     for (const task of this.store.list('task')) {
       if (task.NodeID && isActive(task)) load.set(task.NodeID, (load.get(task.NodeID) ?? 0) + 1);

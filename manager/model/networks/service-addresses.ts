@@ -1,10 +1,10 @@
 /** Decides whether a service has the ports and virtual addresses that its spec requires. */
 
-import { endpointOf, isIngressPort } from '../../proto/networks/published-ports.ts';
-import type { Network, Service, ServiceSpec } from '../../proto/objects/objects.ts';
-import { sameValue } from '../../proto/objects/spec-normalization.ts';
-import { familyOf } from '../../proto/syntax/ip-address.ts';
-import { clusterAttachments, familiesOf, type NetworkLookup } from '../model/networks/network-attachment.ts';
+import { endpointOf, isIngressPort } from '../../../proto/networks/published-ports.ts';
+import type { Network, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { sameValue } from '../../../proto/objects/spec-normalization.ts';
+import { familyOf } from '../../../proto/syntax/ip-address.ts';
+import { clusterAttachments, familiesOf, type NetworkLookup } from './network-attachment.ts';
 
 /** Whether a service needs virtual addresses, one on each of its networks. */
 export function wantsVirtualAddresses(spec: Pick<ServiceSpec, 'EndpointSpec'>): boolean {

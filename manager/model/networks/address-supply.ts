@@ -1,0 +1,219 @@
+/**
+ * Counts the addresses of networks. The scheduler places only as many tasks as can get an address, and the allocator
+ * then assigns the addresses. An address of a task that has no node counts as available: the allocator takes it back.
+ */
+import type { NetworkId, NodeId } from '../../../proto/objects/ids.ts';
+import type { ClusterNode, IPAMConfig, Network, Service, Task } from '../../../proto/objects/objects.ts';
+import { isTerminal } from '../../../proto/objects/task-state.ts';
+import {
+  type Family,
+  familyOf,
+  hostOf,
+  lastOf,
+  parseAddress,
+  parseSubnet,
+  subnetsOf,
+} from '../../../proto/syntax/ip-address.ts';
+import type { View } from '../view.ts';
+import { type Attachment, familiesOf } from './network-attachment.ts';
+import { lacksVirtualAddress } from './service-addresses.ts';
+
+/** Addresses `first` to `last` of one subnet, which may be assigned. */
+export interface Range {
+  readonly family: Family;
+  readonly first: bigint;
+  readonly last: bigint;
+  readonly prefixBits: number;
+}
+
+export function rangesOf(network: Network): Range[] {
+  return network.IPAMOptions.Configs.map(rangeOf).filter((range) => range !== undefined);
+}
+
+/**
+ * The assignable addresses of a subnet: all except the first, which is the subnet's own, and the last of an IPv4
+ * subnet, which is for broadcasts.
+ */
+function rangeOf(config: IPAMConfig): Range | undefined {
+  const subnet = parseSubnet(config.Subnet ?? '');
+  if (!subnet) return undefined;
+  const { family, prefixBits } = subnet;
+  const [part] = subnetsOf([{ Subnet: config.IPRange ?? '' }]);
+  const lowest = subnet.base + 1n;
+  const highest = family === 4 ? lastOf(subnet) - 1n : lastOf(subnet);
+  const first = part && part.base > lowest ? part.base : lowest;
+  const last = part && lastOf(part) < highest ? lastOf(part) : highest;
+  return first <= last ? { family, first, last, prefixBits } : undefined;
+}
+
+export function isIn(range: Range, family: Family, value: bigint): boolean {
+  return range.family === family && value >= range.first && value <= range.last;
+}
+
+export function gatewaysOf(network: Network): { family: Family; value: bigint }[] {
+  return network.IPAMOptions.Configs.flatMap(({ Gateway = '' }) => parseAddress(hostOf(Gateway)) ?? []);
+}
+
+interface Capacity {
+  /** The family with the fewest addresses. */
+  readonly family: Family;
+  readonly count: number;
+}
+
+/** The capacity is read for each event of a waiting task. */
+const capacities = new WeakMap<Network, Capacity>();
+
+function capacityOf(network: Network): Capacity {
+  const known = capacities.get(network);
+  if (known) return known;
+  const gateways = gatewaysOf(network);
+  const sizeOf = (range: Range) =>
+    Number(range.last - range.first + 1n) -
+    gateways.filter(({ family, value }) => isIn(range, family, value)).length;
+  const capacity = familiesOf(network)
+    .map((family) => {
+      const ranges = rangesOf(network).filter((range) => range.family === family);
+      return { family, count: ranges.reduce((sum, range) => sum + sizeOf(range), 0) };
+    })
+    .reduce((least, one) => (one.count < least.count ? one : least));
+  capacities.set(network, capacity);
+  return capacity;
+}
+
+function isReady({ IPAMOptions, DriverState }: Network): boolean {
+  return IPAMOptions.Configs.length > 0 && DriverState !== undefined;
+}
+
+/** How many more tasks, nodes and services can get an address on the network; infinite while it has no subnet. */
+function freeAddresses(view: View, network: Network): number {
+  if (!isReady(network)) return Number.POSITIVE_INFINITY;
+  const holders = Math.ceil(view.claims.countAddresses(network.ID) / familiesOf(network).length);
+  return capacityOf(network).count - holders;
+}
+
+export function isFull(view: View, id: NetworkId): boolean {
+  const network = view.get('network', id);
+  return network !== undefined && freeAddresses(view, network) <= 0;
+}
+
+/** Whether a task has no node yet, and one of its networks has no free address. */
+export function waitsOnFullNetwork(view: View, { Status, NetworksAttachments = [] }: Task): boolean {
+  return Status.State === 'pending' && NetworksAttachments.some(({ NetworkID }) => isFull(view, NetworkID));
+}
+
+/** Explains for users that the network has no free address of the family, and what to do. */
+export function describeExhaustion(network: Network, family: Family, inUse: number): string {
+  const configs = network.IPAMOptions.Configs.filter(({ Subnet = '' }) => familyOf(Subnet) === family);
+  const subnets = configs.map((config) => config.IPRange || config.Subnet).join(', ');
+  const count = family === 6 ? '' : `: ${inUse} in use`;
+  return `no free address in network ${network.Spec.Name} (subnet ${subnets}${count}): stop tasks on it, or create a network with a larger subnet`;
+}
+
+/** Whether the networks have their subnets, so that a task can get its addresses together with a node. */
+export function haveSubnets(attachments: readonly Attachment[]): boolean {
+  return attachments.every(({ network }) => isReady(network));
+}
+
+function hasAddressOn({ NetworksAttachments }: Task, id: NetworkId): boolean {
+  return NetworksAttachments?.some((one) => one.NetworkID === id && one.Addresses.length > 0) === true;
+}
+
+/** The tasks that have an address on the network, but no node yet. */
+export function waitingHolders(view: View, id: NetworkId): Task[] {
+  return view.find('task', 'state', 'pending').filter((task) => hasAddressOn(task, id));
+}
+
+/** One address for a task, one for its node, and the virtual address of its service. */
+const mostNeeded = 3;
+
+/** The addresses that are left on one network while tasks are placed. */
+interface Balance {
+  left: number;
+  includesWaiting: boolean;
+  /** Whether a node has an address, where that differs from the store. */
+  readonly nodes: Map<NodeId, boolean>;
+}
+
+/** The addresses that are left while tasks are placed. A task needs one on each network, and so does its node. */
+export class AddressSupply {
+  readonly #view: View;
+  readonly #ended: readonly Task[];
+  readonly #balances = new Map<NetworkId, Balance>();
+
+  /** `ended`: tasks on nodes whose addresses count as released. */
+  constructor(view: View, ended: readonly Task[] = []) {
+    this.#view = view;
+    this.#ended = ended;
+  }
+
+  /** The first network that has too few addresses for another task of `service` on `node`. */
+  lacking(
+    attachments: readonly Attachment[],
+    service: Service | undefined,
+    node: ClusterNode,
+  ): Network | undefined {
+    return attachments.find(({ network }) => {
+      const balance = this.#balanceOf(network);
+      if (balance.left >= mostNeeded) return false;
+      const virtual = service && lacksVirtualAddress(service, network) ? 1 : 0;
+      return balance.left < cost(balance, network, node) + virtual;
+    })?.network;
+  }
+
+  take(attachments: readonly Attachment[], node: ClusterNode): void {
+    for (const { network } of attachments) {
+      const balance = this.#balanceOf(network);
+      balance.left -= cost(balance, network, node);
+      balance.nodes.set(node.ID, true);
+    }
+  }
+
+  /** Explains for users why `network` is lacking. */
+  explain(network: Network): string {
+    const { family, count } = capacityOf(network);
+    const prefix =
+      this.#balanceOf(network).left > 0 ? 'the task, its node and its service each need an address: ' : '';
+    return prefix + describeExhaustion(network, family, count);
+  }
+
+  #balanceOf(network: Network): Balance {
+    const balance = this.#balances.get(network.ID) ?? this.#firstBalance(network);
+    // There may be very many waiting tasks, and they matter only on a network that is nearly full.
+    if (balance.left < mostNeeded && !balance.includesWaiting) {
+      balance.includesWaiting = true;
+      balance.left += waitingHolders(this.#view, network.ID).length;
+    }
+    return balance;
+  }
+
+  #firstBalance(network: Network): Balance {
+    const view = this.#view;
+    const ended = new Set(this.#ended.filter((task) => hasAddressOn(task, network.ID)));
+    const keepsAddress = (id: NodeId) =>
+      network.Spec.Ingress ||
+      view.get('node', id)?.ContainerAddresses?.some(({ NetworkID }) => NetworkID === network.ID) ||
+      view
+        .find('task', 'node', id)
+        .some(
+          (task) =>
+            !ended.has(task) &&
+            task.Status.State !== 'pending' &&
+            !isTerminal(task.Status.State) &&
+            hasAddressOn(task, network.ID),
+        );
+    const leaving = [...new Set([...ended].map((task) => task.NodeID!))].filter((id) => !keepsAddress(id));
+    const balance = {
+      left: freeAddresses(view, network) + ended.size + leaving.length,
+      includesWaiting: false,
+      nodes: new Map(leaving.map((id) => [id, false])),
+    };
+    this.#balances.set(network.ID, balance);
+    return balance;
+  }
+}
+
+function cost({ nodes }: Balance, network: Network, node: ClusterNode): number {
+  const hasAddress =
+    nodes.get(node.ID) ?? node.Attachments?.some(({ NetworkID }) => NetworkID === network.ID);
+  return hasAddress ? 1 : 2;
+}

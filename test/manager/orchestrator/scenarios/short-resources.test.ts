@@ -1,0 +1,247 @@
+/** As many tasks as fit run when a resource is short, and updates continue. The real scheduler and allocator decide. */
+import assert from 'node:assert/strict';
+import type { NodeId } from '../../../../proto/objects/ids.ts';
+import type { ServiceSpec } from '../../../../proto/objects/objects.ts';
+import { makeNetwork, makeNode, makeSpec, overlay } from '../world/objects.ts';
+import { World } from '../world/world.ts';
+
+type Over = NonNullable<Parameters<typeof makeSpec>[0]>;
+
+/** Nodes with 4 CPUs, 8 GB and 2 GPUs. The networks `a` and `b` have 13 addresses each. */
+function cluster(nodes: number): World {
+  const Description = {
+    Engine: { Plugins: [{ Type: 'Network', Name: 'overlay' }] },
+    Resources: { GenericResources: [{ DiscreteResourceSpec: { Kind: 'gpu', Value: 2 } }] },
+  };
+  const all = Array.from({ length: nodes }, (_, at) => makeNode(`n${at + 1}`, { Description }));
+  const world = new World(all, { hasRealScheduler: true });
+  for (const [at, id] of ['a', 'b'].entries()) {
+    const object = makeNetwork(id, { IPAMOptions: { Configs: [{ Subnet: `10.9.${at}.0/28` }] } });
+    world.apply([{ op: 'create', kind: 'network', object }]);
+  }
+  return world;
+}
+
+function create(world: World, Name: string, Replicas: number | 'global', ...overs: Over[]): World {
+  const Mode = Replicas === 'global' ? { Global: {} } : { Replicated: { Replicas } };
+  const base = { ...makeSpec({ Name, UpdateConfig: { Parallelism: 1 } }), Mode };
+  return world.createService(Name, overs.reduce<ServiceSpec>(overlay, base)).run();
+}
+
+function update(world: World, ...overs: Over[]): World {
+  return world.updateService('s', (spec) => [image, ...overs].reduce<ServiceSpec>(overlay, spec));
+}
+
+const image: Over = { TaskTemplate: { ContainerSpec: { Image: 'web:2' } } };
+const on = (...ids: string[]): Over => ({ TaskTemplate: { Networks: ids.map((Target) => ({ Target })) } });
+const only = (constraint: string): Over => ({ TaskTemplate: { Placement: { Constraints: [constraint] } } });
+const memory = (gigabytes: number): Over => ({
+  TaskTemplate: { Resources: { Reservations: { MemoryBytes: gigabytes * 1e9 } } },
+});
+const nowhere = only('node.labels.room==none');
+const startFirst: Over = { UpdateConfig: { Order: 'start-first' } };
+const onePerNode: Over = { TaskTemplate: { Placement: { MaxReplicas: 1 } } };
+
+const images = (world: World) =>
+  world
+    .running('s')
+    .map((task) => world.image(task))
+    .sort();
+const state = (world: World) => world.service('s').UpdateStatus?.State;
+const reasons = (world: World, id: string) => [
+  ...new Set(world.active(id).flatMap(({ Status }) => (Status.State === 'pending' ? [Status.Err] : []))),
+];
+
+/** Lets two minutes pass, and returns the fewest and most tasks that ran at any step. */
+function watch(world: World): [number, number] {
+  const counts: number[] = [];
+  for (let second = 0; second < 120; second += 1) {
+    for (let task = world.settle().workable()[0]; task; task = world.settle().workable()[0]) {
+      world.work(task);
+      counts.push(world.tasks('s').filter(({ Status }) => Status.State === 'running').length);
+    }
+    world.pass(1_000);
+  }
+  assert.deepEqual(world.unsettled(), []);
+  return [Math.min(...counts), Math.max(...counts)];
+}
+
+/** What two nodes have too little of for 20 tasks, how many tasks fit, and the reason of the others. */
+const shortages: [string, Over, number, RegExp][] = [
+  [
+    'addresses',
+    on('a'),
+    10,
+    /no free address in network a \(subnet 10\.9\.0\.0\/28: 13 in use\): stop tasks on it, or create a network with a larger subnet/,
+  ],
+  ['addresses on two networks', on('a', 'b'), 10, /no free address in network a/],
+  ['memory', memory(3), 4, /insufficient memory/],
+  ['CPUs', { TaskTemplate: { Resources: { Reservations: { NanoCPUs: 2e9 } } } }, 4, /insufficient CPU/],
+  [
+    'GPUs',
+    {
+      TaskTemplate: {
+        Resources: {
+          Reservations: { GenericResources: [{ DiscreteResourceSpec: { Kind: 'gpu', Value: 1 } }] },
+        },
+      },
+    },
+    4,
+    /insufficient resource gpu/,
+  ],
+  [
+    'host ports',
+    { EndpointSpec: { Ports: [{ TargetPort: 80, PublishedPort: 80, PublishMode: 'host' }] } },
+    2,
+    /host port 80/,
+  ],
+  ['replicas per node', onePerNode, 2, /max replicas per node/],
+];
+
+for (const [name, needs, fitting, reason] of shortages) {
+  describe(`a shortage of ${name}`, () => {
+    it('runs as many tasks as fit, also after crashes, and the others say why they wait', () => {
+      const world = create(cluster(2), 's', 20, needs);
+      assert.equal(world.running('s').length, fitting);
+      for (const task of world.running('s')) world.report(task.ID, 'failed');
+      assert.equal(world.runFor(6_000).running('s').length, fitting);
+      for (const text of reasons(world, 's')) assert.match(text ?? '', reason);
+    });
+
+    it('does not hold up a stop-first update, which stops one task at a time', () => {
+      const world = update(create(cluster(2), 's', 20, needs));
+      assert.deepEqual(watch(world), [fitting - 1, fitting]);
+      assert.deepEqual([state(world), images(world)], ['completed', Array(fitting).fill('web:2')]);
+    });
+
+    it('pauses a start-first update with the remedy, and stops no task', () => {
+      const world = update(create(cluster(2), 's', 20, needs, startFirst)).runFor(20_000);
+      assert.deepEqual([state(world), images(world)], ['paused', Array(fitting).fill('web:1')]);
+      assert.match(world.service('s').UpdateStatus!.Message, /use the update order stop-first$/);
+    });
+
+    it('stops no task for a spec that fits nowhere', () => {
+      const world = update(create(cluster(2), 's', 20, needs), nowhere).runFor(60_000);
+      assert.deepEqual([state(world), images(world)], ['updating', Array(fitting).fill('web:1')]);
+    });
+
+    if (needs === onePerNode) return;
+    it('does not let tasks that wait for a dependency keep that dependency from starting', () => {
+      const once: Over = { TaskTemplate: { RestartPolicy: { Condition: 'none' } } };
+      const world = create(cluster(2), 's', 20, needs, once, { Labels: { 'shoal.depends-on': 'db' } });
+      assert.equal(world.active('s').filter(({ Status }) => Status.State === 'ready').length, fitting);
+      create(world, 'db', 1, needs);
+      // The dependency also needs a virtual address.
+      const evicted = name.startsWith('addresses') ? 2 : 1;
+      assert.deepEqual([world.running('db').length, world.running('s').length], [1, fitting - evicted]);
+      assert.deepEqual([world.active('s').length, world.tasks('s').length], [20, 20 + evicted]);
+    });
+  });
+}
+
+describe('a full network', () => {
+  it('gives the addresses of unschedulable tasks to another service and its tasks', () => {
+    const world = create(create(cluster(1), 'stuck', 20, on('a'), nowhere), 's', 20, on('a'));
+    assert.equal(world.running('s').length, 10);
+    for (const text of reasons(world, 'stuck')) assert.match(text ?? '', /placement constraint/);
+  });
+
+  it('runs tasks that could each get an address on only one of their two networks', () => {
+    const world = create(create(cluster(1), 'x', 11, on('a')), 'y', 11, on('b'));
+    create(world, 's', 6, on('a', 'b'), { EndpointSpec: { Mode: 'dnsrr' } });
+    assert.equal(world.scale('x', 8).run().running('s').length, 0);
+    assert.equal(world.scale('x', 11).run().running('x').length, 11);
+    assert.equal(world.scale('x', 8).scale('y', 9).run().running('s').length, 2);
+  });
+
+  it('gives its last address to a task on a node that has an address already', () => {
+    const world = create(create(cluster(3), 'x', 9, on('a'), only('node.id==n2')), 's', 5, on('a'));
+    assert.deepEqual(
+      world.running('s').map((task) => task.NodeID),
+      ['n2'],
+    );
+  });
+
+  it('takes back the address of a node whose tasks have ended', () => {
+    const world = create(
+      create(cluster(2), 'x', 1, on('a'), only('node.id==n1')),
+      's',
+      20,
+      on('a'),
+      only('node.id==n2'),
+    );
+    assert.equal(world.running('s').length, 8);
+    assert.equal(world.scale('x', 0).run().running('s').length, 10);
+    assert.equal(world.removeService('x').run().running('s').length, 11);
+  });
+
+  it('runs a global service on as many nodes as fit', () => {
+    assert.equal(create(cluster(9), 's', 'global', on('a')).running('s').length, 6);
+  });
+
+  it('lets a start-first update use one spare address', () => {
+    const world = update(create(cluster(1), 's', 10, on('a'), startFirst));
+    assert.deepEqual([watch(world), state(world)], [[10, 11], 'completed']);
+  });
+});
+
+describe('update: a slot without a suitable node', () => {
+  const small = { Description: { Resources: { MemoryBytes: 1e9 } } };
+
+  it('is updated after the others, and keeps its old task until its node is suitable', () => {
+    const world = update(create(cluster(3), 's', 'global').setNode('n1', small), memory(2));
+    assert.deepEqual(watch(world), [2, 3]);
+    assert.deepEqual([state(world), images(world)], ['updating', ['web:1', 'web:2', 'web:2']]);
+    world.setNode('n1', { Description: {} }).runFor(10_000);
+    assert.deepEqual([state(world), images(world)], ['completed', ['web:2', 'web:2', 'web:2']]);
+  });
+
+  it('stops one task at a time when all nodes become suitable at once', () => {
+    const world = update(create(cluster(3), 's', 'global'), memory(9)).runFor(60_000);
+    for (const id of ['n1', 'n2', 'n3'])
+      world.setNode(id, { Description: { Resources: { MemoryBytes: 1e10 } } });
+    assert.deepEqual([watch(world), state(world)], [[2, 3], 'completed']);
+  });
+
+  it('is monitored when the update makes it schedulable', () => {
+    const world = update(create(cluster(3), 's', 3, nowhere), only('node.role==worker')).settle();
+    assert.equal(world.workable().length, 1);
+    assert.equal(state(world.report(world.workable()[0]!.ID, 'rejected').settle()), 'paused');
+  });
+
+  it('does not let the update complete while no slot has a node', () => {
+    const world = update(create(cluster(3), 's', 3, nowhere)).runFor(20_000);
+    assert.deepEqual(
+      [state(world), world.active('s').map((task) => world.image(task))],
+      ['updating', ['web:2', 'web:2', 'web:2']],
+    );
+  });
+});
+
+describe('update of a global service: a node that is paused meanwhile', () => {
+  const pause = { Spec: { Availability: 'pause' } } as const;
+  const assertUpdatedLater = (world: World, node: NodeId) => {
+    assert.deepEqual(
+      [state(world.runFor(30_000)), images(world)],
+      ['completed', ['web:1', 'web:2', 'web:2']],
+    );
+    world.setNode(node, { Spec: { Availability: 'active' } }).runFor(30_000);
+    assert.deepEqual([state(world), images(world)], ['completed', ['web:2', 'web:2', 'web:2']]);
+  };
+
+  for (const Order of ['stop-first', 'start-first'] as const) {
+    const started = () =>
+      create(cluster(3), 's', 'global', { UpdateConfig: { Order, FailureAction: 'continue' } });
+
+    it(`is updated when it is active again, although its new task has failed: ${Order}`, () => {
+      const world = update(started()).settle();
+      const { ID, NodeID } = world.workable()[0]!;
+      assertUpdatedLater(world.setNode(NodeID!, pause).report(ID, 'rejected'), NodeID!);
+    });
+
+    it(`is updated when it is active again, although its new task was not assigned: ${Order}`, () => {
+      const world = update(started().setNode('n1', { Status: { State: 'disconnected' } })).settle();
+      assertUpdatedLater(world.setNode('n1', { ...pause, Status: { State: 'ready' } }), 'n1' as NodeId);
+    });
+  }
+});
