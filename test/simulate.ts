@@ -20,6 +20,7 @@ const usage = `usage: npm run simulate -- [OPTIONS]
   --varied           jobs, scheduled jobs and autoscaled services
   --overload         late event loops, slow starts, clocks that jump by years and thousands of tasks
   --volumes          services with volumes in every run instead of every eighth
+  --scarce           too few addresses, ports and memory in every run instead of every twelfth
   --resume FILE      saves the progress in FILE, and continues from it when FILE is from the same command
   --plant NAME       plants a bug, and succeeds when an invariant finds it`;
 const defaultSeeds = 100;
@@ -31,7 +32,7 @@ const progressMs = 30_000;
 const mostViolations = 20;
 
 /** Flags that choose what the runs are about. */
-const subjects = ['whole', 'guarded', 'varied', 'overload', 'volumes'] as const;
+const subjects = ['whole', 'guarded', 'varied', 'overload', 'volumes', 'scarce'] as const;
 type Subjects = Readonly<Record<(typeof subjects)[number], boolean>>;
 
 interface Job extends Subjects {
@@ -67,9 +68,10 @@ async function main(): Promise<number> {
       varied: { type: 'boolean', default: false },
       overload: { type: 'boolean', default: false },
       volumes: { type: 'boolean', default: false },
+      scarce: { type: 'boolean', default: false },
     },
   });
-  const { plant, resume, whole, guarded, varied, overload, volumes } = values;
+  const { plant, resume, whole, guarded, varied, overload, volumes, scarce } = values;
   if (plant !== undefined && !(plant in plants)) {
     console.error(`unknown plant ${plant}; the known ones are ${Object.keys(plants).join(', ')}`);
     return 2;
@@ -84,6 +86,7 @@ async function main(): Promise<number> {
       varied,
       overload,
       volumes,
+      scarce,
     });
   const from = firstSeed(values.from);
   const seeds = values.seeds === undefined ? defaultSeeds : countAbove0('seeds', values.seeds);
@@ -100,6 +103,7 @@ async function main(): Promise<number> {
     varied,
     overload,
     volumes,
+    scarce,
     threads,
     resume,
   }).run();
@@ -119,11 +123,12 @@ async function replay(seed: number, job: Job): Promise<number> {
   return report.violation === undefined ? 0 : 1;
 }
 
-function optionsOf(seed: number, { plant, volumes, ...job }: Job): ClusterOptions {
+function optionsOf(seed: number, { plant, volumes, scarce, ...job }: Job): ClusterOptions {
   return {
     ...job,
     seed,
     volumes: volumes || undefined,
+    scarce: scarce || undefined,
     plant: plant === undefined ? undefined : plants[plant],
   };
 }
@@ -176,8 +181,8 @@ class Campaign {
   /** Runs one thread until no chunk is left. */
   #runThread(): Promise<void> {
     return new Promise((resolve, reject) => {
-      const { plant, steps, whole, guarded, varied, overload, volumes } = this.#range;
-      const job: Job = { plant, steps, whole, guarded, varied, overload, volumes };
+      const { plant, steps, whole, guarded, varied, overload, volumes, scarce } = this.#range;
+      const job: Job = { plant, steps, whole, guarded, varied, overload, volumes, scarce };
       const worker = new Worker(new URL(import.meta.url), { workerData: job });
       this.#workers.push(worker);
       let chunk: Chunk | undefined;

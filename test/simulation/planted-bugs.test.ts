@@ -23,6 +23,8 @@ describe('simulation: planted bugs are found', () => {
     'own-address-twice': ['one-holder-an-address'],
     'hasty-successor': ['never-two'],
     'wordless-scheduler': ['reason-told'],
+    'kept-addresses': ['no-wait-for-waiting'],
+    'no-preemption': ['no-wait-for-waiting'],
     'stale-read': ['linearizable', 'acknowledged-kept'],
     'lost-remove': ['converges', 'one-container-a-task'],
     'no-way-back': ['comes-back'],

@@ -115,6 +115,28 @@ function wordlessScheduler(): Decisions {
   };
 }
 
+/** Never takes an address back from a task without a node, as if that task were running. */
+function keptAddresses(): Decisions {
+  const real = decisions(() => undefined);
+  const withoutWaiting = (view: View): View =>
+    new Proxy(view, {
+      get(target, name) {
+        const value: unknown = Reflect.get(target, name);
+        if (name !== 'find') return typeof value === 'function' ? value.bind(target) : value;
+        return (...args: Parameters<View['find']>) => (args[2] === 'pending' ? [] : target.find(...args));
+      },
+    });
+  return { ...real, finish: (view, changes, now) => real.finish!(withoutWaiting(view), changes, now) };
+}
+
+/** Never evicts a task that waits for its dependencies. */
+function noPreemption(): Decisions {
+  const real = decisions(() => undefined);
+  const isKept = (change: Change) =>
+    change.op !== 'update' || change.kind !== 'task' || !change.object.Private.Eviction?.isPreemption;
+  return { ...real, finish: (view, changes, now) => real.finish!(view, changes.filter(isKept), now) };
+}
+
 /** Replaces tasks of a lost node some time before they are sure to have stopped. */
 function hastySuccessor(): Decisions {
   const real = decisions(() => undefined);
@@ -217,6 +239,16 @@ export const plants: Readonly<Record<string, Plant>> = {
     what: 'the scheduler does not say why a task has no node',
     decide: wordlessScheduler,
     whole: true,
+  },
+  'kept-addresses': {
+    what: 'tasks without a node keep their addresses on a full network',
+    decide: keptAddresses,
+    scarce: true,
+  },
+  'no-preemption': {
+    what: 'tasks that wait for their dependencies keep what other tasks need',
+    decide: noPreemption,
+    scarce: true,
   },
   'stale-read': { what: 'a read is answered with an old read index', transport: staleRead },
   'lost-remove': { what: 'the engine forgets to remove containers', engine: lostRemove, whole: true },

@@ -19,6 +19,7 @@ import type { Violation } from './invariants/invariants.ts';
 import { linearizabilityFault } from './invariants/linearizability.ts';
 import { Placement } from './invariants/placement.ts';
 import { Reasons } from './invariants/reasons.ts';
+import { needlessWaitMs, WaitingTasks } from './invariants/waiting-tasks.ts';
 import type { Kinds } from './kinds/kinds.ts';
 import { cronLabel, periodMsOf, rareSchedule } from './kinds/specs.ts';
 import type { Overload } from './scope.ts';
@@ -73,6 +74,7 @@ export async function runSeed(options: ClusterOptions): Promise<RunReport> {
   faults.start();
   const reasons = new Reasons(cluster);
   if (cluster.scope.hasServices) reasons.start();
+  if (cluster.scope.isScarce) new WaitingTasks(cluster).start();
   cluster.kinds?.start();
   const placement = new Placement(cluster);
   if (cluster.scope.overload) placement.start();
@@ -87,6 +89,7 @@ export async function runSeed(options: ClusterOptions): Promise<RunReport> {
   }
   await placement.once();
   await settle(cluster);
+  if (cluster.scope.isScarce) await cluster.pass(needlessWaitMs);
   if (invariants.violation === undefined) await everyManagerAnswers(cluster);
   if (invariants.violation === undefined) checkHistory(cluster, workload);
   return {
@@ -245,6 +248,8 @@ async function prepareForRest(cluster: SimulatedCluster): Promise<void> {
 }
 
 function hasUnreachable(cluster: SimulatedCluster): boolean {
+  // Tasks that find no room write no entries.
+  if (cluster.scope.isScarce) return false;
   const services = cluster.leader()?.manager.store.list('service') ?? [];
   return services.some(({ Spec: { Labels } }) =>
     cluster.kinds || cluster.volumes

@@ -36,6 +36,8 @@ export interface Scope {
   readonly isGuarded: boolean;
   /** Whether services are jobs, scheduled jobs and autoscaled services. */
   readonly isVaried: boolean;
+  /** Whether services ask for more addresses, memory and ports than the cluster has. */
+  readonly isScarce: boolean;
   /** Whether users also run services with volumes. */
   readonly hasVolumes: boolean;
   /**
@@ -78,6 +80,8 @@ export interface ScopeOptions {
   readonly varied?: boolean | undefined;
   /** Whether all runs are about overload and wrong clocks. */
   readonly overload?: boolean | undefined;
+  /** True: resources are short in all runs. False: in none. */
+  readonly scarce?: boolean | undefined;
   /** True: all runs have volumes. False: none has. */
   readonly volumes?: boolean | undefined;
   readonly frequentAction?: FrequentAction | undefined;
@@ -106,6 +110,7 @@ const faultsOfGuarded: ReadonlySet<string> = new Set([
 /** These runs take as long as several others. */
 const overloadedOneIn = 20;
 const withVolumesOneIn = 8;
+const scarceOneIn = 10;
 /** Seeds up to this one are the fixed seeds of `npm test`. They keep the runs in which they have found bugs. */
 const lastFixedSeed = 400;
 
@@ -118,6 +123,10 @@ export function scopeOf(options: ScopeOptions): Scope {
   const ofVolumes = seededRandom(options.seed + 0x74000000).integer;
   const mayHaveVolumes = isPlain && !isOverloaded && !options.overload && options.seed > lastFixedSeed;
   const isDrawn = ofVolumes(withVolumesOneIn) === 0 && mayHaveVolumes;
+  const isScarce = seededRandom(options.seed + 0x78000000).integer(scarceOneIn) === 0 && mayHaveVolumes;
+  if (options.scarce ?? (isScarce && !(options.volumes ?? isDrawn))) {
+    return { ...draw({ ...options, whole: true }), isScarce: true, oldFormat: undefined, mostServices: 4 };
+  }
   if (options.volumes ?? isDrawn) return withVolumes(draw({ ...options, whole: true }), options, ofVolumes);
   if (options.overload || isOverloaded) return overloaded(drawn, options, integer);
   if (options.varied) {
@@ -219,6 +228,7 @@ function draw({ seed, steps, whole, guarded, varied }: ScopeOptions): Scope {
     hasServices,
     isGuarded: false,
     isVaried: false,
+    isScarce: false,
     hasVolumes: false,
     upgradeAfterMs: undefined,
     overload: undefined,

@@ -39,6 +39,7 @@ const allCampaigns = [
     flag: ' --volumes',
     options: { volumes: true },
   },
+  { what: 'seeds of scarce resources', fixed: 6, more: 2, flag: ' --scarce', options: { scarce: true } },
 ] as const;
 
 /** The short run (`npm test` without `--all`) has a fifth of the seeds, because all of them take minutes. */

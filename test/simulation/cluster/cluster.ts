@@ -66,6 +66,7 @@ export class SimulatedCluster implements ClusterView {
       varied: options.varied || plant?.varied,
       overload: options.overload || plant?.overload,
       volumes: plant ? plant.volumes === true : options.volumes,
+      scarce: plant ? plant.scarce === true : options.scarce,
       frequentAction: plant?.frequentAction,
       only: options.only ?? plant?.only,
     });

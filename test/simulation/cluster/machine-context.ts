@@ -37,6 +37,8 @@ export interface Plant {
   readonly overload?: boolean;
   /** Whether the bug shows only with volumes. */
   readonly volumes?: boolean;
+  /** Whether the bug shows only when resources are short. */
+  readonly scarce?: boolean;
   /** What users have to do for the bug to show. */
   readonly frequentAction?: FrequentAction;
   /** The only kind of fault in runs with this bug. */

@@ -10,7 +10,7 @@ const second = 1e9;
 /** Label of services that can't reach their desired state; the value is the reason. */
 export const unreachableLabel = 'simulation.hopeless';
 /** The reasons for which tasks never run, so that updates don't end either. */
-export const neverRunning: ReadonlySet<string> = new Set(['nowhere', 'never healthy']);
+export const neverRunning: ReadonlySet<string> = new Set(['nowhere', 'never healthy', 'no room']);
 
 /** Why a service can't reach its desired state: its tasks fail, are unschedulable, are never healthy or have no image. */
 function unreachableReason(Name: string): 'fails' | 'nowhere' | 'never healthy' | 'no image' {
@@ -79,6 +79,36 @@ function drawSpec(
   };
 }
 
+/** A service that may need more than a cluster has. It may wait for one of the services `others`. */
+export function scarceSpecOf(
+  random: SeededRandom,
+  Name: string,
+  networks: readonly Network[],
+  others: readonly string[],
+): ServiceSpec {
+  const oneIn = (count: number) => random.integer(count) === 0;
+  const dependency = oneIn(3) ? others[random.integer(others.length)] : undefined;
+  const port = { TargetPort: 80, PublishedPort: 80, PublishMode: 'host' } as const;
+  return {
+    Name,
+    Labels: { [unreachableLabel]: 'no room', ...(dependency && { 'shoal.depends-on': dependency }) },
+    TaskTemplate: {
+      ContainerSpec: { Image: 'web:1', StopGracePeriod: 2 * second },
+      Placement: {
+        ...(oneIn(6) && { Constraints: ['node.labels.room == none'] }),
+        ...(oneIn(5) && { MaxReplicas: 1 }),
+      },
+      ...(oneIn(2) && { Resources: { Reservations: { MemoryBytes: (5 + random.integer(8)) * 2 ** 30 } } }),
+      RestartPolicy: { Condition: 'any', Delay: random.integer(3) * 0.5 * second },
+      Networks: networks.map(({ ID }) => ({ Target: ID })),
+    },
+    EndpointSpec: { Mode: oneIn(3) ? 'dnsrr' : 'vip', Ports: oneIn(6) ? [port] : [] },
+    Mode: oneIn(5) ? { Global: {} } : { Replicated: { Replicas: 1 + random.integer(8) } },
+    UpdateConfig: updateConfigOf(random),
+    RollbackConfig: updateConfigOf(random),
+  };
+}
+
 function updateConfigOf(random: SeededRandom): UpdateConfig {
   return {
     Parallelism: random.integer(3),
@@ -90,11 +120,18 @@ function updateConfigOf(random: SeededRandom): UpdateConfig {
   };
 }
 
-/** An overlay network without a subnet, which the allocator adds. */
-export function networkOf(id: NetworkId, Name: string): Network {
+/** An overlay network without a subnet, which the allocator adds; or with `Subnet`. */
+export function networkOf(id: NetworkId, Name: string, Subnet?: string): Network {
   return {
     ...newMeta(id),
-    Spec: { Name, Labels: {}, DriverConfiguration: { Name: 'overlay' }, Scope: 'swarm', Attachable: true },
+    Spec: {
+      Name,
+      Labels: {},
+      DriverConfiguration: { Name: 'overlay' },
+      Scope: 'swarm',
+      Attachable: true,
+      ...(Subnet && { IPAMOptions: { Configs: [{ Subnet }] } }),
+    },
     IPAMOptions: { Driver: { Name: 'default' }, Configs: [] },
   };
 }

@@ -30,7 +30,7 @@ import type { RegisterOperation } from '../invariants/linearizability.ts';
 import { variedChange, variedSpecOf } from '../kinds/specs.ts';
 import { hasVolumes } from '../volumes/applications.ts';
 import { isOwn } from './own-services.ts';
-import { networkOf, serviceSpecOf } from './specs.ts';
+import { networkOf, scarceSpecOf, serviceSpecOf } from './specs.ts';
 import { stackChanges } from './stacks.ts';
 
 const mostNetworks = 3;
@@ -131,6 +131,7 @@ export class Workload {
   #draw(): (manager: Manager, now: number) => Change[] | undefined {
     const draw = this.#random.float();
     if (this.#cluster.scope.isVaried) return this.#drawVaried(draw);
+    if (this.#cluster.scope.isScarce) return this.#drawScarce(draw);
     if (draw < 0.3) return (manager, now) => this.#createService(manager, now);
     if (draw < 0.5)
       return (manager, now) => this.#updateService(manager, now, (service) => this.#scaled(service));
@@ -154,6 +155,34 @@ export class Workload {
         this.#updateService(manager, now, ({ Spec }) => ({ spec: variedChange(this.#random, Spec) }));
     if (draw < 0.92) return (manager) => this.#remove(manager, 'service');
     return (manager) => this.#setAvailability(manager);
+  }
+
+  #drawScarce(draw: number): (manager: Manager, now: number) => Change[] | undefined {
+    if (draw < 0.55) return (manager, now) => this.#createScarce(manager, now);
+    if (draw < 0.67)
+      return (manager, now) => this.#updateService(manager, now, (service) => this.#scaled(service));
+    if (draw < 0.87)
+      return (manager, now) => this.#updateService(manager, now, (service) => this.#changed(service));
+    if (draw < 0.95) return (manager) => this.#remove(manager, 'service');
+    return (manager) => this.#setAvailability(manager);
+  }
+
+  /** Creates two small networks, and then services. A service may depend on a service with a later name. */
+  #createScarce({ store }: Manager, now: number): Change[] | undefined {
+    const small = store.list('network').filter(({ Spec }) => !Spec.Ingress);
+    if (small.length === 0) {
+      return ['10.9.0.0/29', '10.9.1.0/28'].map((subnet, at) => ({
+        op: 'create',
+        kind: 'network',
+        object: networkOf(this.#newId(), `small${at}`, subnet),
+      }));
+    }
+    const names = Array.from({ length: this.#cluster.scope.mostServices }, (_, at) => `service${at}`);
+    const name = this.#pick(names.filter((one) => store.find('service', 'name', one).length === 0));
+    if (name === undefined) return undefined;
+    const networks = small.filter(() => this.#random.float() < 0.6);
+    const spec = scarceSpecOf(this.#random, name, networks, names.slice(names.indexOf(name) + 1));
+    return createServiceChanges(acceptServiceSpec(store, spec), now, this.#newId).changes;
   }
 
   async #change(

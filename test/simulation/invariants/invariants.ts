@@ -48,6 +48,7 @@ export type InvariantName =
   | 'comes-back'
   | 'linearizable'
   | 'reason-told'
+  | 'no-wait-for-waiting'
   | 'completed-once'
   | 'jobs-at-a-time'
   | 'retried-as-asked'
