@@ -7,6 +7,7 @@ import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { slotKey } from '../tables.ts';
 import { cause, type Reason, reasonOf } from '../task-reason.ts';
 import type { View } from '../view.ts';
+import { unmetDependencies } from './dependencies.ts';
 import { dirtyTest } from './dirty-task.ts';
 
 const defaultMonitorMs = 5_000;
@@ -64,6 +65,8 @@ export function explainUpdate(view: View, service: Service, now: number): Reason
     return cause(`${far}; the next task follows after the update delay, at ${time(lastMs + delayMs)}`);
   if (outdated.length === 0 && lastMs + monitorMs > now)
     return cause(`${far}; monitoring for failures until ${time(lastMs + monitorMs)}`);
+  if (outdated.length > 0 && unmetDependencies(view, service, true).length > 0)
+    return cause(`${far}; the next task follows when the service's dependencies are met`);
   // A task that ended before its restart delay was over is replaced only after that delay.
   const failed = tasks.find(
     ({ DesiredState, Status }) => DesiredState === 'ready' && isTerminal(Status.State),

@@ -1,5 +1,6 @@
 /** As many tasks as fit run when a resource is short, and updates continue. The real scheduler and allocator decide. */
 import assert from 'node:assert/strict';
+import { explainUpdate } from '../../../../manager/model/services/update-progress.ts';
 import type { NodeId } from '../../../../proto/objects/ids.ts';
 import type { ServiceSpec } from '../../../../proto/objects/objects.ts';
 import { makeNetwork, makeNode, makeSpec, overlay } from '../world/objects.ts';
@@ -215,6 +216,17 @@ describe('update: a slot without a suitable node', () => {
       [state(world), world.active('s').map((task) => world.image(task))],
       ['updating', ['web:2', 'web:2', 'web:2']],
     );
+  });
+});
+
+describe('update: a dependency that has no room', () => {
+  it('is named as the reason why the update waits', () => {
+    const world = create(create(cluster(1), 's', 1), 'db', 1, memory(9));
+    update(world, { Labels: { 'shoal.depends-on': 'db' } }).runFor(10_000);
+    assert.deepEqual(explainUpdate(world.store, world.service('s'), world.now), {
+      kind: 'cause',
+      text: "0 of 1 tasks updated; the next task follows when the service's dependencies are met",
+    });
   });
 });
 
