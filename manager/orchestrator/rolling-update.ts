@@ -178,7 +178,11 @@ function endBlocked(
   { monitorMs, isStartFirst }: Settings,
 ): Reconciliation {
   const tasks = slots.flatMap(({ plan }) => plan.slot.tasks);
-  const blocked = tasks.filter((task) => isActive(task) && isBlockedByReplaced(task));
+  // The task that follows a rejected task keeps waiting, so that the slot does not create tasks without end.
+  const blocked = tasks.filter(
+    (task) =>
+      isActive(task) && isBlockedByReplaced(task) && !(isStartFirst && task.Private.Cause === 'failure'),
+  );
   if (blocked.length === 0 || tasks.some((task) => isStopping(context, task))) return nothing;
   const created = blocked.map(({ CreatedAt }) => Date.parse(CreatedAt));
   const lastChange = latest([...created, ...tasks.map(({ Private }) => Private.EndedAt)]) ?? 0;
@@ -204,7 +208,8 @@ function isStopping({ view }: ServiceContext, task: Task): boolean {
 function failureToActOn(slots: readonly SlotProgress[], settings: Settings): Task | undefined {
   if (settings.failureAction === 'continue') return undefined;
   const failed = slots.flatMap((progress) => progress.attempts.filter((task) => hasFailed(task, settings)));
-  const tried = slots.filter((progress) => progress.isDirty || progress.attempts.length > 0);
+  // Slots that only wait would hide the failure of all slots that ran.
+  const tried = slots.filter(({ isDirty, attempts }) => isDirty || !attempts.every(stillWaits));
   if (failed.length === 0 || failed.length / tried.length <= settings.maxFailureRatio) return undefined;
   return failed.reduce((last, task) =>
     (task.Private.EndedAt ?? 0) > (last.Private.EndedAt ?? 0) ? task : last,

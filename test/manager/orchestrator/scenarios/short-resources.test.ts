@@ -210,6 +210,25 @@ describe('update: a slot without a suitable node', () => {
     assert.equal(state(world.report(world.workable()[0]!.ID, 'rejected').settle()), 'paused');
   });
 
+  it('does not count for the share of failed tasks', () => {
+    const tolerant: Over = { UpdateConfig: { MaxFailureRatio: 0.4 } };
+    const world = update(create(cluster(2), 's', 20, onePerNode, tolerant)).settle();
+    assert.equal(state(world.report(world.workable()[0]!.ID, 'rejected').settle()), 'paused');
+  });
+
+  it('is rejected only once by a start-first update that continues after failures', () => {
+    const tolerant: Over = { UpdateConfig: { FailureAction: 'continue' } };
+    const world = update(create(cluster(3), 's', 3, onePerNode, startFirst, tolerant)).runFor(60_000);
+    const rejections = world.active('s').flatMap(({ Private }) => Private.Failures?.Count ?? []);
+    assert.deepEqual(
+      [rejections, images(world)],
+      [
+        [1, 1, 1],
+        ['web:1', 'web:1', 'web:1'],
+      ],
+    );
+  });
+
   it('does not let the update complete while no slot has a node', () => {
     const world = update(create(cluster(3), 's', 3, nowhere)).runFor(20_000);
     assert.deepEqual(
