@@ -21,8 +21,7 @@ interface ServiceChange {
 export function refusalOfNames(view: View, caller: Caller, change: ServiceChange): string | undefined {
   if (caller.Stacks.length === 0) return undefined;
   const { spec } = change;
-  const aliases = (spec.TaskTemplate.Networks ?? []).flatMap(({ Aliases = [] }) => Aliases);
-  for (const name of [...aliases, ...referredNames(spec)]) {
+  for (const name of [...aliasesOf(spec), ...referredNames(spec)]) {
     const stack = stackOfName(view, name) ?? stackOfName(view, name.toLowerCase().replace(/^tasks\./, ''));
     if (stack !== undefined && !hasStack(caller, stack))
       return outsideOfStacks(caller, `the name ${name} in service ${spec.Name}`, stack);
@@ -47,10 +46,12 @@ function refusalOfReferences(
     view.find('service', 'name', name)[0] ?? created.find(({ Spec }) => Spec.Name === name);
   const kept = present ? referredNames(present) : [];
   for (const service of referredNames(spec).filter((name) => !kept.includes(name))) {
-    const found = namesOfDependency(spec.Labels, { service, condition: 'service_started' })
-      .map(named)
-      .find(Boolean);
-    if (found && !isOwn(view, caller, found))
+    const found = namesOfDependency(spec.Labels, { service, condition: 'service_started' }).flatMap(
+      (name) => named(name) ?? [],
+    );
+    // Once the own service is removed, the name means the other one, which autoscaling would then send requests to.
+    const meant = service === serviceOption(spec.Labels, 'autoscale.source') ? found : found.slice(0, 1);
+    if (meant.some((one) => !isOwn(view, caller, one)))
       return `service ${spec.Name} refers to service ${service} in shoal.depends-on or shoal.autoscale.source, and user ${caller.Name} has no access to it. For a service of the own stack, write ${spec.Labels[stackLabel]}_${service}`;
   }
   return undefined;
@@ -61,10 +62,10 @@ function refusalOfDnsNames(view: View, caller: Caller, { present, spec }: Servic
   const kept = new Set(present && dnsNamesOf(view, present).map(({ key }) => key));
   for (const { key, what, name, network } of dnsNamesOf(view, spec)) {
     if (kept.has(key)) continue;
-    const isPrivate =
-      hasStack(caller, stackOf(view, 'network', network)) &&
-      view.find('service', 'network', network.ID).every((one) => isOwn(view, caller, one));
-    const reason = isPrivate ? undefined : whyTaken(view, caller, name);
+    const others = view.find('service', 'network', network.ID).filter((one) => !isOwn(view, caller, one));
+    if (others.length === 0 && hasStack(caller, stackOf(view, 'network', network))) continue;
+    const reason =
+      whyTaken(view, caller, name) ?? (what === 'alias' ? undefined : whyHidesAlias(view, others, name));
     if (reason !== undefined)
       return `user ${caller.Name} may not give service ${spec.Name} the ${what} ${name} on the shared network ${network.Spec.Name}, because ${reason}. Choose another name, or ask an admin to set it`;
   }
@@ -94,6 +95,20 @@ function whyTaken(view: View, caller: Caller, name: string): string | undefined 
     .list('service')
     .some((one) => one.Spec.Name.toLowerCase() === text && !isOwn(view, caller, one));
   return isTaken ? 'a service outside of the user’s stacks has this name' : undefined;
+}
+
+/** An engine answers for the host names of its containers itself, without regard to the stack of the client. */
+function whyHidesAlias(view: View, neighbours: readonly Service[], hostname: string): string | undefined {
+  const stacks = new Set(neighbours.flatMap((one) => stackOf(view, 'service', one) ?? []));
+  const services = [...neighbours, ...[...stacks].flatMap((stack) => view.find('service', 'stack', stack))];
+  const isUsed = services.some(({ Spec }) =>
+    aliasesOf(Spec).some((alias) => alias.toLowerCase() === hostname.toLowerCase()),
+  );
+  return isUsed ? 'another stack on that network has this name as an alias' : undefined;
+}
+
+function aliasesOf(spec: ServiceSpec): string[] {
+  return (spec.TaskTemplate.Networks ?? []).flatMap(({ Aliases = [] }) => Aliases);
 }
 
 function isOwn(view: View, caller: Caller, service: Service): boolean {

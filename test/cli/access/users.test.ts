@@ -120,6 +120,36 @@ describe('cli: users', function () {
     await m1?.destroy();
   });
 
+  it('swarm join-token fails for a user who is no admin', async () => {
+    const { status, stdout, stderr } = await shoalAs('ci', ports[0], 'swarm', 'join-token', 'manager');
+    assert.deepEqual([status, stdout], [1, '']);
+    assert.match(stderr, /join tokens need the role admin/);
+  });
+
+  it("a user can't publish the API port of another manager", async () => {
+    const create = [
+      'service',
+      'create',
+      '-d',
+      '--no-resolve-image',
+      '-l',
+      'com.docker.stack.namespace=shop',
+      '--name',
+      'shop_port',
+    ];
+    const { stderr } = await shoalAs('ci', ports[0], ...create, '-p', `${ports[1]}:80`, 'nginx');
+    assert.match(stderr, /reserved for the hosts.*--grant-add host-network/);
+  });
+
+  it('the dry run of the cleanup asks all nodes through a follower, and is for admins', async () => {
+    const planned = await m2.out('swarm', 'update', '--dry-run', '--cleanup-after', '1h');
+    assert.match(planned, /^m1:\n {2}nothing would be removed\nm2:\n {2}nothing would be removed\nDry run/);
+    assert.match(
+      (await shoalAs('ci', ports[0], 'swarm', 'update', '--dry-run')).stderr,
+      /needs the role admin/,
+    );
+  });
+
   it("the docker CLI deploys the user's stack, and is refused for another one", async () => {
     assert.equal(statSync(path('ci.tar')).mode & 0o777, 0o600);
     assert.match(await output(deploy('ci', 'shop')), /Creating service shop_web/);

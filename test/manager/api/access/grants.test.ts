@@ -209,6 +209,12 @@ describe('access: grants', () => {
     ],
     ['an alias with a dot there', alias('bank_net', 'api.example.com'), /a name with a dot/],
     ['a host name with a dot there', hostname('api.example.com'), /the host name api.example.com/],
+    ["another stack's alias as a host name there", hostname('db'), /has this name as an alias/],
+    [
+      'an autoscaling source that also exists outside of stacks',
+      labelled({ ...autoscale, 'shoal.autoscale.source': 'web' }),
+      /write shop_web/,
+    ],
     ['a host name from a label there', hostname('{{index .Service.Labels "a"}}'), /any name/],
     ['a host name for each slot there', hostname('{{.Service.Name}}.{{.Task.Slot}}')],
     ["another service's name on an own network", alias('shop_net', 'exporter')],
@@ -230,6 +236,8 @@ describe('access: grants', () => {
       const client = await cluster.user({ Stacks: ['shop'], Grants: ['network:bank_net'] });
       for (const name of ['exporter', 'web'])
         await succeeds(cluster.local.post('/services/create', serviceSpec(name, undefined)));
+      const db = serviceSpec('bank_db', 'bank', {}, { Networks: [{ Target: 'bank_net', Aliases: ['db'] }] });
+      await succeeds(cluster.local.post('/services/create', db));
       const answer = client.post('/services/create', body);
       if (!refusal) return void (await succeeds(answer));
       assert.match((await answer).json.message, refusal);
