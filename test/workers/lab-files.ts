@@ -46,6 +46,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/hosts/truncated-files': { seconds: 50 },
   'lab/hosts/unusable-networks': { seconds: 70, mostlyWaits: true },
   'lab/maintenance/cleanup': { seconds: 24, hasTwoEngines: true },
+  'lab/maintenance/containerd-disk': { seconds: 16 },
   'lab/maintenance/doctor': { seconds: 60 },
   'lab/monitoring/alerts': { seconds: 158, mostlyWaits: true },
   'lab/networks/data-plane': {

@@ -2,13 +2,11 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { HostChecks } from '../../../proto/objects/host-checks.ts';
-import { engineDiskLabel } from '../../../proto/objects/node-labels.ts';
-import { clientOf, formCluster, nodesSeenBy, tasksOf } from '../cluster.ts';
+import { clientOf, formCluster, tasksOf } from '../cluster.ts';
 import { library, ownClock } from '../fault-run/daemons.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, waitForRunning } from '../requests.ts';
-import { addImage, containerdDirectory, fillDisk, setClock, useSmallDisk } from './host-faults.ts';
+import { addImage, setClock, useSmallDisk } from './host-faults.ts';
 import { digests, registry, startRegistry } from './registry.ts';
 
 describe('lab: the cleanup policy', function () {
@@ -137,38 +135,5 @@ describe('lab: the cleanup policy', function () {
     // This request waits for the end of the running cleanup.
     await clientOf(host).post('/nodes/h1/prune-images', undefined);
     assert.deepEqual(await images(), left);
-  });
-});
-
-describe('lab: a disk of its own for containerd’s images', function () {
-  this.timeout(300_000);
-  let lab: Lab;
-
-  after(() => lab?.down());
-
-  it('is the one that the node’s label, the checks and the cleanup policy measure', async function () {
-    if (labMissing()) return this.skip();
-    lab = await Lab.up(1, 'shoal-cleanup-containerd', { LAB_IMAGE_STORE: 'containerd' });
-    const host = lab.host(1);
-    const directory = containerdDirectory(host);
-    await useSmallDisk(lab, host, directory);
-    await formCluster(lab, 1);
-    const labelBecomes = (text: string | undefined) =>
-      waitFor('the label', 15_000, async () => {
-        assert.equal((await nodesSeenBy(host))[0]?.Description.Engine.Labels[engineDiskLabel], text);
-        return true;
-      });
-    const free = await fillDisk(host, directory);
-    await labelBecomes(`the disk of ${directory} is more than 95 % full`);
-    const { Hosts } = await clientOf(host).get<HostChecks>('/swarm/checks');
-    const withImages = Hosts[0]?.Disks?.filter(({ HasImages }) => HasImages);
-    assert.deepEqual(
-      withImages?.map(({ Path, UsedShare }) => [Path, UsedShare > 0.95]),
-      [[directory, true]],
-    );
-    const { stdout } = await host.shoal('swarm', 'update', '--dry-run', '--cleanup-min-free', '10%');
-    assert.match(stdout, /image busybox:lab: would be removed in 10m.*unless enough space is free/);
-    await free();
-    await labelBecomes(undefined);
   });
 });
