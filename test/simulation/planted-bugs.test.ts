@@ -25,6 +25,8 @@ describe('simulation: planted bugs are found', () => {
     'wordless-scheduler': ['reason-told'],
     'kept-addresses': ['no-wait-for-waiting'],
     'no-preemption': ['no-wait-for-waiting'],
+    'unheard-tasks': ['problems-listed'],
+    'endless-problems': ['problems-listed'],
     'stale-read': ['linearizable', 'acknowledged-kept'],
     'lost-remove': ['converges', 'one-container-a-task'],
     'no-way-back': ['comes-back'],

@@ -2,14 +2,17 @@
  * Bugs that are planted in a simulated cluster, each by wrapping something that the product is given. The simulation
  * has to find each of them: that shows that its invariants work.
  */
+
 import type { Engine } from '../../agent/engine/engine.ts';
 import { type Decisions, decisions } from '../../manager/leader/leader.ts';
 import type { Change } from '../../manager/model/change.ts';
 import type { Reconciler, Reconciliation } from '../../manager/model/reconciler-interface.ts';
 import type { View } from '../../manager/model/view.ts';
+import type { ProblemList } from '../../manager/problems/problem-list.ts';
 import type { Message } from '../../manager/raft/core/types.ts';
 import type { AppendFile, Disk } from '../../manager/raft/log/disk.ts';
 import type { RaftTransport } from '../../manager/raft/raft-node.ts';
+import type { Problem } from '../../proto/api/problems.ts';
 import type { TaskId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
@@ -61,6 +64,15 @@ function voteTwice(transport: RaftTransport, machine: PlantedMachine): RaftTrans
     return status?.term === message.term ? { ...message, reject: false } : message;
   };
   return { ...transport, send: (to, messages) => transport.send(to, messages.map(grant)) };
+}
+
+function keepProblems(list: ProblemList): void {
+  const real = list.list.bind(list);
+  const seen = new Map<string, Problem>();
+  list.list = () => {
+    for (const problem of real()) seen.set(problem.ID, problem);
+    return [...seen.values()];
+  };
 }
 
 /** Gives other managers an old read index. */
@@ -249,6 +261,18 @@ export const plants: Readonly<Record<string, Plant>> = {
     what: 'tasks that wait for their dependencies keep what other tasks need',
     decide: noPreemption,
     scarce: true,
+  },
+  'unheard-tasks': {
+    what: 'the list of problems does not hear of changes',
+    problems: (list) => {
+      list.onCommit = () => {};
+    },
+    whole: true,
+  },
+  'endless-problems': {
+    what: 'problems stay in the list when they have ended',
+    problems: keepProblems,
+    whole: true,
   },
   'stale-read': { what: 'a read is answered with an old read index', transport: staleRead },
   'lost-remove': { what: 'the engine forgets to remove containers', engine: lostRemove, whole: true },

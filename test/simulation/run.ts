@@ -2,6 +2,7 @@
  * Runs a simulated cluster from one seed: it starts, serves clients while faults happen, is repaired, and has to
  * reach the desired state. The same seed gives the same run.
  */
+
 import type { Change } from '../../manager/model/change.ts';
 import { updateServiceChanges } from '../../manager/model/services/service-changes.ts';
 import type { View } from '../../manager/model/view.ts';
@@ -18,6 +19,7 @@ import { differences } from './invariants/converged.ts';
 import type { Violation } from './invariants/invariants.ts';
 import { linearizabilityFault } from './invariants/linearizability.ts';
 import { Placement } from './invariants/placement.ts';
+import { Problems } from './invariants/problems.ts';
 import { Reasons } from './invariants/reasons.ts';
 import { needlessWaitMs, WaitingTasks } from './invariants/waiting-tasks.ts';
 import type { Kinds } from './kinds/kinds.ts';
@@ -39,6 +41,8 @@ export interface RunReport {
   readonly faults: Readonly<Record<string, number>>;
   /** How often a check found a task with a reason for its state, and how often one in transition. */
   readonly told: Readonly<Reasons['counts']>;
+  /** How often the list of problems was checked for a service that lacks replicas, and for a healthy cluster. */
+  readonly listed: Readonly<Problems['counts']>;
   /** How many tasks the simulation's own services had placed, and the longest wait for a node. */
   readonly placed: Readonly<Placement['counts']>;
   /** Events of jobs, schedules and scaling, in runs about them. */
@@ -75,6 +79,8 @@ export async function runSeed(options: ClusterOptions): Promise<RunReport> {
   const reasons = new Reasons(cluster);
   if (cluster.scope.hasServices) reasons.start();
   if (cluster.scope.isScarce) new WaitingTasks(cluster).start();
+  const problems = new Problems(cluster);
+  if (cluster.scope.hasServices) problems.start();
   cluster.kinds?.start();
   const placement = new Placement(cluster);
   if (cluster.scope.overload) placement.start();
@@ -90,6 +96,7 @@ export async function runSeed(options: ClusterOptions): Promise<RunReport> {
   await placement.once();
   await settle(cluster);
   if (cluster.scope.isScarce) await cluster.pass(needlessWaitMs);
+  if (invariants.violation === undefined && cluster.scope.hasServices) await problems.finish();
   if (invariants.violation === undefined) await everyManagerAnswers(cluster);
   if (invariants.violation === undefined) checkHistory(cluster, workload);
   return {
@@ -103,6 +110,7 @@ export async function runSeed(options: ClusterOptions): Promise<RunReport> {
     unknown: workload.counts.unknown,
     faults: faults.done,
     told: reasons.counts,
+    listed: problems.counts,
     placed: placement.counts,
     kinds: cluster.kinds?.counts,
     volumes: cluster.volumes?.counts,

@@ -15,6 +15,8 @@ export interface Tally {
   readonly kinds?: Record<string, number>;
   /** How often each case occurred, in runs with volumes. */
   readonly volumes?: Record<string, number>;
+  /** In how many runs the list of problems was checked for each of its two conditions. */
+  readonly listed?: { lacking: number; healthy: number };
   readonly violations: { readonly seed: number; readonly outcome: string }[];
 }
 
@@ -29,6 +31,7 @@ export function emptyTally(): Tally {
     placed: { placed: 0, longestMs: 0 },
     kinds: {},
     volumes: {},
+    listed: { lacking: 0, healthy: 0 },
     violations: [],
   };
 }
@@ -49,6 +52,8 @@ export function addSeed(tally: Tally, report: RunReport, outcome: string): void 
   for (const [what, times] of Object.entries(report.volumes ?? {})) {
     if (tally.volumes) tally.volumes[what] = (tally.volumes[what] ?? 0) + times;
   }
+  for (const what of ['lacking', 'healthy'] as const)
+    if (tally.listed && report.listed[what] > 0) tally.listed[what] += 1;
   if (tally.placed) {
     tally.placed.placed += report.placed.placed;
     tally.placed.longestMs = Math.max(tally.placed.longestMs, report.placed.longestMs);
@@ -73,6 +78,7 @@ export function formatTally(tally: Tally): string {
     ...(placed
       ? [`${placed.placed} tasks placed to see that, each within ${(placed.longestMs / 1000).toFixed(1)} s`]
       : []),
+    ...(tally.listed ? [`runs that checked the list of problems: ${byFrequency(tally.listed)}`] : []),
     ...Object.entries(seen).map(([what, times]) => `${what}: ${times}`),
   ].join('\n');
 }

@@ -49,6 +49,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/maintenance/containerd-disk': { seconds: 16 },
   'lab/maintenance/doctor': { seconds: 60 },
   'lab/monitoring/alerts': { seconds: 158, mostlyWaits: true },
+  'lab/monitoring/problems': { seconds: 200, mostlyWaits: true },
   'lab/networks/data-plane': {
     seconds: 59,
     feature: 'overlay networks and published ports',

@@ -1,9 +1,11 @@
 /** What every machine of a run gets, and what a planted bug may replace of it. */
+
 import type { Engine } from '../../../agent/engine/engine.ts';
 import type { Authority } from '../../../manager/ca/certificate-issuer.ts';
 import type { Decisions } from '../../../manager/leader/leader.ts';
 import type { ManagerOptions } from '../../../manager/manager.ts';
 import type { UsageOf } from '../../../manager/model/services/autoscaling.ts';
+import type { ProblemList } from '../../../manager/problems/problem-list.ts';
 import type { Disk } from '../../../manager/raft/log/disk.ts';
 import type { RaftTransport } from '../../../manager/raft/raft-node.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
@@ -48,6 +50,7 @@ export interface Plant {
   decide?(usage: UsageOf, machine: PlantedMachine): Decisions;
   managerClock?(process: SimulatedProcess): Clock;
   agentClock?(process: SimulatedProcess): Clock;
+  problems?(list: ProblemList): void;
   engine?(engine: Engine): Engine;
   authority?(authority: Authority): Authority;
   /** Whether the store accepts two objects with the same address, which it would otherwise refuse. */

@@ -202,6 +202,7 @@ export class Machine {
       this.killManager();
       this.hasLog = false;
     });
+    if (manager) plant?.problems?.(manager.problems);
     if (manager === undefined) return;
     this.#hasRun = true;
     this.manager = { machine: this.name, process, manager };

@@ -49,6 +49,7 @@ export type InvariantName =
   | 'linearizable'
   | 'reason-told'
   | 'no-wait-for-waiting'
+  | 'problems-listed'
   | 'completed-once'
   | 'jobs-at-a-time'
   | 'retried-as-asked'
