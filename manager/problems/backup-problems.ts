@@ -2,12 +2,12 @@
 import type { BackupStatus } from '../../proto/api/backups.ts';
 import type { Problem, ProblemObject } from '../../proto/api/problems.ts';
 import type { Service } from '../../proto/objects/objects.ts';
-import { changedAtMs, problemOf, theCluster } from '../../proto/problems/problem.ts';
+import { problemOf, theCluster } from '../../proto/problems/problem.ts';
 import { serviceObject } from '../../proto/problems/shared-rules.ts';
 import type { View } from '../model/view.ts';
 import { scheduleObstacle } from '../model/volumes/backup-status.ts';
 
-export function scheduleProblems(view: View, service: Service): Problem[] {
+export function scheduleProblems(view: View, service: Service, sinceMs: number): Problem[] {
   const obstacle = scheduleObstacle(view, service);
   if (obstacle === undefined) return [];
   return [
@@ -17,7 +17,7 @@ export function scheduleProblems(view: View, service: Service): Problem[] {
         `backups need a target (shoal swarm update --backup-target TARGET --backup-secret SECRET), and volumes of the service's stack that "shoal volume ls" lists`,
         `to remove the schedule: shoal service update --backup '' ${service.Spec.Name}`,
       ],
-      sinceMs: changedAtMs(service),
+      sinceMs,
     }),
   ];
 }

@@ -4,7 +4,7 @@
  */
 import type { Problem } from '../../proto/api/problems.ts';
 import type { Service } from '../../proto/objects/objects.ts';
-import { changedAtMs, problemOf } from '../../proto/problems/problem.ts';
+import { problemOf } from '../../proto/problems/problem.ts';
 import { serviceObject, sharedProblems } from '../../proto/problems/shared-rules.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { listUsers } from '../model/access/users.ts';
@@ -34,7 +34,7 @@ export function problemsOf(view: View, now: number, unsettled = view.list('servi
     ...backupStatuses(view, now).flatMap(backupProblems),
     ...view
       .list('service')
-      .flatMap((service) => [...scheduleProblems(view, service), ...mountProblems(view, service)]),
+      .flatMap((service) => [...scheduleProblems(view, service, now), ...mountProblems(view, service, now)]),
   ];
   return [...groupBy(all, ({ ID }) => ID).values()].flatMap(numbered);
 }
@@ -49,18 +49,18 @@ function volumeProblems(view: View, now: number): Problem[] {
     problemOf(volumeObject(name), 'volume', {
       Cause: problem.Message,
       Remedies: problem.Remedies,
-      sinceMs: node ? (node.Private.DownSince ?? changedAtMs(node)) : now,
+      sinceMs: node?.Private.DownSince ?? now,
     }),
   );
 }
 
-function mountProblems(view: View, service: Service): Problem[] {
+function mountProblems(view: View, service: Service, sinceMs: number): Problem[] {
   return mountWarnings(view, service).map(({ Message, Remedy }) =>
     problemOf(serviceObject(service), 'configuration', {
       topic: 'mounts',
       Cause: Message,
       Remedies: [Remedy],
-      sinceMs: changedAtMs(service),
+      sinceMs,
     }),
   );
 }

@@ -5,15 +5,15 @@ import { groupBy } from '../runtime/grouping.ts';
 import { isOurs, type NamedNode } from './examined-nodes.ts';
 import { changedAtMs, problemOf, someOf, theCluster } from './problem.ts';
 
-export function clusterProblems(nodes: readonly NamedNode[]): Problem[] {
+export function clusterProblems(nodes: readonly NamedNode[], nowMs: number): Problem[] {
   const spare = nodes.filter(
     ({ node }) => node.Spec.Role === 'worker' && node.Status.State === 'ready' && isOurs(node),
   );
-  return [...quorumProblems(nodes, spare), ...managerCountProblems(nodes, spare), ...versionProblems(nodes)];
-}
-
-function lastChangeMs(nodes: readonly NamedNode[]): number {
-  return nodes.reduce((last, { node }) => Math.max(last, changedAtMs(node)), 0);
+  return [
+    ...quorumProblems(nodes, spare),
+    ...managerCountProblems(nodes, spare, nowMs),
+    ...versionProblems(nodes, nowMs),
+  ];
 }
 
 function isUnreachable({ node }: NamedNode): boolean {
@@ -34,20 +34,24 @@ function quorumProblems(nodes: readonly NamedNode[], spare: readonly NamedNode[]
     problemOf(theCluster, 'quorum-at-risk', {
       Cause: `the next lost manager ends the quorum: ${names} can’t be reached, and ${quorum} of the ${members.length} managers are needed for any change`,
       Remedies: [`on ${first.name}: systemctl start shoald`, replace, 'until then, restart no other manager'],
-      sinceMs: lastChangeMs(lost),
+      sinceMs: Math.max(...lost.map(({ node }) => node.Private?.DownSince ?? changedAtMs(node))),
       isPlanned: lost.every(({ node }) => node.Status.RestartingUntil !== undefined),
     }),
   ];
 }
 
-function managerCountProblems(nodes: readonly NamedNode[], spare: readonly NamedNode[]): Problem[] {
+function managerCountProblems(
+  nodes: readonly NamedNode[],
+  spare: readonly NamedNode[],
+  sinceMs: number,
+): Problem[] {
   const managers = nodes.filter(({ node }) => node.Spec.Role === 'manager');
   const advice = (Cause: string, remedy: string) => [
     problemOf(theCluster, 'configuration', {
       topic: 'managers',
       Cause,
       Remedies: [remedy],
-      sinceMs: lastChangeMs(nodes),
+      sinceMs,
     }),
   ];
   if (managers.length === 1 && nodes.length >= 3) {
@@ -69,7 +73,7 @@ function managerCountProblems(nodes: readonly NamedNode[], spare: readonly Named
   );
 }
 
-function versionProblems(nodes: readonly NamedNode[]): Problem[] {
+function versionProblems(nodes: readonly NamedNode[], sinceMs: number): Problem[] {
   const ours = nodes.filter(({ node }) => isOurs(node));
   const versions = groupBy(ours, ({ node }) => node.Description.Engine.Labels[daemonVersionLabel] ?? '0.1.0');
   if (versions.size < 2) return [];
@@ -83,7 +87,7 @@ function versionProblems(nodes: readonly NamedNode[]): Problem[] {
       Remedies: [
         'finish the upgrade: install the newest version on all of them. Create a backup first, because there is no way back after the last manager (docs/upgrade.md)',
       ],
-      sinceMs: lastChangeMs(ours),
+      sinceMs,
     }),
   ];
 }

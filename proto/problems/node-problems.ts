@@ -117,6 +117,8 @@ function isOutdated(version: string): boolean {
 
 function networks({ node, reference }: NamedNode): Found[] {
   const labels = node.Description.Engine.Labels ?? {};
+  // Its networks fail because of that.
+  if (labels[engineUnavailableLabel]) return [];
   const lacking = (topic: string, lack: string | undefined, causeLabel: string): Found[] => {
     const remedy = lack && networkRemedy(nodeName(node), lack, labels[causeLabel]);
     return remedy ? [['network', lack, [remedy], { topic }]] : [];

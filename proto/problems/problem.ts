@@ -6,7 +6,7 @@ export const theCluster: ProblemObject = { Type: 'cluster', ID: '', Name: '' };
 export interface Details extends Pick<Problem, 'Cause' | 'Remedies'> {
   /** Tells the object's problems apart; its kind when absent. */
   readonly topic?: string;
-  /** Where the state has no start time: the object's last change, since which it has certainly lasted. */
+  /** Where the state has no start time: one since which it has certainly lasted, such as the object's last change. */
   readonly sinceMs: number;
   readonly isPlanned?: boolean;
   readonly TaskID?: Problem['TaskID'] | undefined;

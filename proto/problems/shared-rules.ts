@@ -29,9 +29,9 @@ export interface ExaminedUser {
 export function sharedProblems({ nodes, networks, users }: Examined, nowMs: number): Problem[] {
   const named = namedNodes(nodes);
   return [
-    ...clusterProblems(named),
+    ...clusterProblems(named, nowMs),
     ...named.flatMap((node) => nodeProblems(node, named, nowMs)),
-    ...networks.flatMap((network) => subnetProblems(named, network)),
+    ...networks.flatMap((network) => subnetProblems(named, network, nowMs)),
     ...users.flatMap((user) => userProblems(user, nowMs)),
   ];
 }

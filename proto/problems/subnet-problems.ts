@@ -3,7 +3,7 @@ import type { Problem } from '../api/problems.ts';
 import { overlapWithHost, subnetRemedy } from '../networks/host-overlap.ts';
 import { formatSubnet, subnetsOf } from '../syntax/ip-address.ts';
 import type { NamedNode } from './examined-nodes.ts';
-import { changedAtMs, problemOf, someOf } from './problem.ts';
+import { problemOf, someOf } from './problem.ts';
 
 export interface ExaminedNetwork {
   readonly ID: string;
@@ -12,7 +12,11 @@ export interface ExaminedNetwork {
   readonly configs: Parameters<typeof subnetsOf>[0];
 }
 
-export function subnetProblems(nodes: readonly NamedNode[], network: ExaminedNetwork): Problem[] {
+export function subnetProblems(
+  nodes: readonly NamedNode[],
+  network: ExaminedNetwork,
+  sinceMs: number,
+): Problem[] {
   const { ID, Name, isIngress, configs } = network;
   // A node that refuses the network reports the overlap as its own problem.
   const others = nodes.filter(
@@ -25,7 +29,7 @@ export function subnetProblems(nodes: readonly NamedNode[], network: ExaminedNet
         subnet,
         node.HostNetworks ?? [{ Kind: 'address', Address: node.Status.Addr }],
       );
-      return overlap ? [{ node, name, overlap }] : [];
+      return overlap ? [{ name, overlap }] : [];
     });
     if (first === undefined) return [];
     const more = rest.length === 0 ? '' : `; it also overlaps on ${someOf(rest.map(({ name }) => name))}`;
@@ -33,7 +37,7 @@ export function subnetProblems(nodes: readonly NamedNode[], network: ExaminedNet
       topic: formatSubnet(subnet),
       Cause: `on ${first.name}, its subnet ${formatSubnet(subnet)} ${first.overlap.what}${more}`,
       Remedies: subnetRemedy(Name, isIngress).split('\n'),
-      sinceMs: changedAtMs(first.node),
+      sinceMs,
     });
   });
 }
