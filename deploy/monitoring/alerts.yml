@@ -58,6 +58,14 @@ groups:
         annotations:
           summary: The scheduled backup of {{ if $labels.volume }}volume {{ $labels.volume }}{{ else }}the cluster{{ end }} is overdue
           action: Run "shoal doctor" to see when the last backup was made.
+      # The kinds of problems that no other rule covers.
+      - alert: ShoalProblem
+        expr: max by (kind, type, name) (shoal_problems{job="shoal",kind=~"crash-loop|job-failed|disk-full|engine|volume|certificate"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Problem of {{ $labels.type }} {{ $labels.name }}: {{ $labels.kind }}"
+          action: Run "shoal doctor" to see the cause and the remedy.
       - alert: ShoalClockWrong
         expr: max by (node) (abs(shoal_manager_clock_ahead_seconds{job="shoal"})) > 60
         for: 1m

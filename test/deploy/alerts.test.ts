@@ -33,6 +33,7 @@ const faults: Readonly<Record<string, Series>> = {
   ShoalUpdatePaused: { 'shoal_service_updates{state="paused"}': [0, 1] },
   ShoalBackupFailed: { 'shoal_backup_failed{of="volume",volume="db"}': [0, 1] },
   ShoalBackupOverdue: { 'shoal_backup_overdue{of="cluster"}': [0, 1] },
+  ShoalProblem: { 'shoal_problems{kind="crash-loop",type="service",name="db"}': [0, 1] },
   ShoalClockWrong: { 'shoal_manager_clock_ahead_seconds{node="h2"}': [0, -90] },
   ShoalNetworkProblem: { 'shoal_network_problems{instance="h1"}': [0, 2] },
   ShoalNetworkBehind: { 'shoal_network_reconcile_lag_seconds{instance="h1"}': [0.1, 60] },

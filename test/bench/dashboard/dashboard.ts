@@ -2,9 +2,12 @@
  * The dashboard with 10,000 tasks on 1,000 nodes, through `shoal dashboard` in Chromium, while 100 tasks change each
  * second. Times end with the frame that shows the result.
  */
+
 import type { Page } from 'playwright-core';
+import { delay } from '../../../proto/runtime/runtime.ts';
 import { browserMissing, launchBrowser, newPage, show, startDashboard } from '../../cli/dashboard/browser.ts';
 import { largeCluster, setTaskStatus } from '../../cli/dashboard/large-cluster.ts';
+import type { TestHost } from '../../manager/api/host.ts';
 import { type Bench, type BenchOptions, sized } from '../bench-options.ts';
 import type { Metric } from '../report.ts';
 
@@ -22,6 +25,7 @@ async function measure({ runs = 5, progress }: BenchOptions): Promise<Metric[]> 
   const api = await largeCluster(nodeCount);
   const { host } = api;
   const tasks = host.store.list('task');
+  const idleShare = await shareOfProblemList(host);
   const server = await startDashboard(`unix://${api.socketPath}`);
   const browser = await launchBrowser();
   let turn = 0;
@@ -61,13 +65,33 @@ async function measure({ runs = 5, progress }: BenchOptions): Promise<Metric[]> 
     server.stop();
     await api.close();
   }
-  return Object.entries(times).map(([name, ours]) => ({
-    name,
-    unit: 'ms',
-    ours,
-    peer: [],
-    limit: { kind: 'worst', atMost: name === 'change' ? 300 : 1_000 },
-  }));
+  const pages = Object.entries(times).map(
+    ([name, ours]): Metric => ({
+      name,
+      unit: 'ms',
+      ours,
+      peer: [],
+      limit: { kind: 'worst', atMost: name === 'change' ? 300 : 1_000 },
+    }),
+  );
+  const limit = { kind: 'worst', atMost: sized(0.5, 100) } as const;
+  return [...pages, { name: 'idle-problem-list', unit: '% of a core', ours: [idleShare], peer: [], limit }];
+}
+
+/** The whole process's use of the processor while the list is kept current, and read as for a webhook. */
+async function shareOfProblemList({ problems, clock }: TestHost): Promise<number> {
+  const durationMs = sized(60_000, 100);
+  problems.list();
+  // The garbage of building the cluster is collected first.
+  await delay(clock, durationMs / 4);
+  problems.keepCurrent();
+  const reader = setInterval(() => problems.list(), 2_000);
+  const before = process.cpuUsage();
+  await delay(clock, durationMs);
+  const { user, system } = process.cpuUsage(before);
+  clearInterval(reader);
+  problems.stop();
+  return (100 * (user + system)) / (1_000 * durationMs);
 }
 
 /** From the start of `action` until an element of `selector` has been drawn. */

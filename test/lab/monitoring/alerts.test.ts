@@ -40,6 +40,14 @@ const faults: Readonly<Record<string, Fault>> = {
       return () => shoal('service', 'rollback', '--detach', 'web');
     },
   },
+  'a job that fails': {
+    alerts: { ShoalProblem: /^Problem of service failing: job-failed$/ },
+    async cause() {
+      const job = ['--mode', 'replicated-job', '--restart-condition', 'none'];
+      await create(lab.host(1), 'failing', ...job, 'busybox:lab', 'false');
+      return () => shoal('service', 'rm', 'failing');
+    },
+  },
   'a published port that another program has': {
     alerts: { ShoalNetworkProblem: /^Networks on h4 have 1 problems/ },
     async cause() {

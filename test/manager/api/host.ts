@@ -34,7 +34,7 @@ import { Maintenance } from '../../../manager/maintenance/maintenance.ts';
 import { type Change, type Entry, encodeEntry, newMeta } from '../../../manager/model/change.ts';
 import { imagesForApi } from '../../../manager/port/cluster-for-api.ts';
 import { preview } from '../../../manager/preview.ts';
-import { problemsOf } from '../../../manager/problems/problems.ts';
+import { ProblemList } from '../../../manager/problems/problem-list.ts';
 import { changesOfMoves, movesOf } from '../../../manager/scheduler/rebalance.ts';
 import { Store } from '../../../manager/store/store.ts';
 import { UsageHistory } from '../../../manager/usage/usage-history.ts';
@@ -110,6 +110,7 @@ export class TestHost implements ApiHost {
   readonly log = silentLog;
   readonly version = '0.1.0-test';
   readonly store = new Store();
+  readonly problems = new ProblemList(this.store, this.clock);
   readonly usage = new UsageHistory();
   readonly nodeId: NodeId = newId(this.random);
   readonly advertiseAddress = (): string => '10.0.0.1';
@@ -128,6 +129,7 @@ export class TestHost implements ApiHost {
   #state: Membership;
 
   constructor() {
+    this.store.onCommit((commit) => this.problems.onCommit(commit));
     this.#state = { kind: 'manager', cluster: this.#cluster() };
     this.apply([
       { op: 'create', kind: 'cluster', object: this.#clusterObject() },
@@ -263,7 +265,7 @@ export class TestHost implements ApiHost {
         const moves = movesOf(this.store, service, this.clock.now());
         return { moves, changes: changesOfMoves(moves) };
       },
-      problems: () => problemsOf(this.store, this.clock.now()),
+      problems: () => this.problems.list(),
       isLeader: () => true,
       managerAddresses: () => [{ NodeID: this.nodeId, Addr: '10.0.0.1:2377' }],
       removeManager: () => Promise.resolve(),
