@@ -19,8 +19,8 @@ import { ownAddressFindings } from '../diagnosis/machine-findings.ts';
 import { parseChoice } from '../flags/value-parsers.ts';
 import { print, printExact, printNote } from '../output/output.ts';
 
-const renewalWaitMs = 20_000;
-const renewalPollMs = 1_000;
+const fixWaitMs = 20_000;
+const fixPollMs = 1_000;
 
 interface Report {
   readonly findings: readonly Finding[];
@@ -116,6 +116,10 @@ function undefinedIfMissing(error: unknown): undefined {
   throw error;
 }
 
+function pathOf({ nodeId, action }: NonNullable<Finding['fix']>): string {
+  return `/nodes/${nodeId}/${action}`;
+}
+
 /** Applies the safe fixes, and reports what is left. */
 async function repair(context: Context, before: Report): Promise<Report> {
   if (!before.findings.some(({ fix }) => fix)) {
@@ -124,30 +128,30 @@ async function repair(context: Context, before: Report): Promise<Report> {
   }
   const { clock } = context;
   const client = context.client();
-  const renewing = new Set<string>();
+  // Nodes take a few seconds to renew a certificate, and to report a disk that has room again.
+  const awaited = new Set<string>();
   for (const { where, fix } of before.findings) {
     if (!fix) continue;
-    const path = `/nodes/${fix.nodeId}/${fix.action}`;
+    const path = pathOf(fix);
     try {
       if (fix.action === 'prune-images') {
         const { Removed } = await client.post<{ Removed: number }>(path, undefined);
+        if (Removed > 0) awaited.add(path);
         printNote(`${where}: unused untagged images removed: ${Removed}`);
       } else {
         await retryOnConflict(() => client.post(path, undefined));
-        renewing.add(fix.nodeId);
+        awaited.add(path);
         printNote(`${where}: renewing its certificate`);
       }
     } catch (error) {
       printNote(`${where}: not fixed: ${messageOf(error)}`);
     }
   }
-  const endMs = clock.monotonicMs() + renewalWaitMs;
+  const endMs = clock.monotonicMs() + fixWaitMs;
   for (;;) {
-    if (renewing.size > 0) await delay(clock, renewalPollMs);
+    if (awaited.size > 0) await delay(clock, fixPollMs);
     const after = await reportOf(client);
-    const isWaiting = after.findings.some(
-      ({ fix }) => fix?.action === 'renew-certificate' && renewing.has(fix.nodeId),
-    );
+    const isWaiting = after.findings.some(({ fix }) => fix && awaited.has(pathOf(fix)));
     if (!isWaiting || clock.monotonicMs() > endMs) return after;
   }
 }

@@ -2,7 +2,7 @@
 import { mkdirSync } from 'node:fs';
 import type { ProblemKind } from '../../../proto/api/problems.ts';
 import { type Lab, waitFor } from '../lab.ts';
-import { engineDirectory } from '../maintenance/host-faults.ts';
+import { containerdDirectory, fillDisk } from '../maintenance/host-faults.ts';
 import { create, idle, waitForRunning } from '../requests.ts';
 
 export interface Fault {
@@ -21,7 +21,14 @@ export const onH1 = ['--constraint', 'node.hostname==h1'];
 export function faultsOfServices(lab: Lab): Fault[] {
   const h1 = lab.host(1);
   const shoal = (words: string) => h1.shoal(...words.split(' '));
-  const service = (name: string, kind: ProblemKind, cause: RegExp, words: string, repair: string, ...rest: string[]) => ({
+  const service = (
+    name: string,
+    kind: ProblemKind,
+    cause: RegExp,
+    words: string,
+    repair: string,
+    ...rest: string[]
+  ) => ({
     where: `service ${name}`,
     kind,
     cause,
@@ -41,17 +48,86 @@ export function faultsOfServices(lab: Lab): Fault[] {
   });
   const dump = 'postgres:lab pg_dump -h 127.0.0.1';
   return [
-    service('db', 'crash-loop', /^crash loop: .* non-zero exit \(1\)/, 'postgres:lab postgres -c shared_bufers=1MB', '--args postgres'),
-    service('hungry', 'crash-loop', /^crash loop: .* memory/, '--limit-memory 8M redis:lab tail /dev/zero', '--args redis-server --limit-memory 0'),
-    service('sick', 'crash-loop', /^crash loop: .* unhealthy/, '--health-cmd false --health-interval 1s --health-retries 1 nginx:lab', '--health-cmd true'),
-    service('cache', 'restarts-exhausted', /no task will be started, because its restart policy allows 1 attempt/, '--restart-max-attempts 1 redis:lab redis-server /missing.conf', '--args redis-server'),
-    service('typo', 'missing-replicas', /^0 of 1 replicas run: last failure: .*ngnix/, '--no-resolve-image 127.0.0.1:1/ngnix:lab', '--image nginx:lab'),
-    service('picky', 'missing-replicas', /^0 of 1 replicas run: no suitable node.*disk/, '--constraint node.labels.disk==ssd nginx:lab', '--constraint-rm node.labels.disk==ssd'),
-    service('large', 'missing-replicas', /^0 of 1 replicas run: no suitable node.*memory/, '--reserve-memory 900G redis:lab', '--reserve-memory 0'),
-    service('twice', 'missing-replicas', /^1 of 2 replicas runs: no suitable node.*8082/, '--replicas 2 --publish mode=host,published=8082,target=80 nginx:lab', '--replicas 1'),
-    service('crowd', 'addresses-exhausted', /no free address in network tiny/, '--network tiny --replicas 6', '--replicas 1', ...idle),
-    service('dump', 'job-failed', /scheduled runs? failed: .*non-zero exit \(1\)/, '--mode replicated-job --restart-condition none --cron', '--args true', '*/10 * * * * *', ...dump.split(' ')),
-    service('migration', 'job-failed', /^the job has failed.*non-zero exit \(1\)/, `--mode replicated-job --restart-condition none ${dump}`, '--args true'),
+    service(
+      'db',
+      'crash-loop',
+      /^crash loop: .* non-zero exit \(1\)/,
+      'postgres:lab postgres -c shared_bufers=1MB',
+      '--args postgres',
+    ),
+    service(
+      'hungry',
+      'crash-loop',
+      /^crash loop: .* memory/,
+      '--limit-memory 8M redis:lab tail /dev/zero',
+      '--args redis-server --limit-memory 0',
+    ),
+    service(
+      'sick',
+      'crash-loop',
+      /^crash loop: .* unhealthy/,
+      '--health-cmd false --health-interval 1s --health-retries 1 nginx:lab',
+      '--health-cmd true',
+    ),
+    service(
+      'cache',
+      'restarts-exhausted',
+      /no task will be started, because its restart policy allows 1 attempt/,
+      '--restart-max-attempts 1 redis:lab redis-server /missing.conf',
+      '--args redis-server',
+    ),
+    service(
+      'typo',
+      'missing-replicas',
+      /^0 of 1 replicas run: last failure: .*ngnix/,
+      '--no-resolve-image 127.0.0.1:1/ngnix:lab',
+      '--image nginx:lab',
+    ),
+    service(
+      'picky',
+      'missing-replicas',
+      /^0 of 1 replicas run: no suitable node.*disk/,
+      '--constraint node.labels.disk==ssd nginx:lab',
+      '--constraint-rm node.labels.disk==ssd',
+    ),
+    service(
+      'large',
+      'missing-replicas',
+      /^0 of 1 replicas run: no suitable node.*memory/,
+      '--reserve-memory 900G redis:lab',
+      '--reserve-memory 0',
+    ),
+    service(
+      'twice',
+      'missing-replicas',
+      /^1 of 2 replicas runs: no suitable node.*8082/,
+      '--replicas 2 --publish mode=host,published=8082,target=80 nginx:lab',
+      '--replicas 1',
+    ),
+    service(
+      'crowd',
+      'addresses-exhausted',
+      /no free address in network tiny/,
+      '--network tiny --replicas 6',
+      '--replicas 1',
+      ...idle,
+    ),
+    service(
+      'dump',
+      'job-failed',
+      /scheduled runs? failed: .*non-zero exit \(1\)/,
+      '--mode replicated-job --restart-condition none --cron',
+      '--args true',
+      '*/10 * * * * *',
+      ...dump.split(' '),
+    ),
+    service(
+      'migration',
+      'job-failed',
+      /^the job has failed.*non-zero exit \(1\)/,
+      `--mode replicated-job --restart-condition none ${dump}`,
+      '--args true',
+    ),
     update('shop', /^update paused/, '--entrypoint /missing'),
     update('blog', /^its update can’t continue: no suitable node.*memory/, '--reserve-memory 900G'),
   ];
@@ -59,7 +135,7 @@ export function faultsOfServices(lab: Lab): Fault[] {
 
 export function faultsOfHosts(lab: Lab): Fault[] {
   const [h1, h2, h3, h4] = [lab.host(1), lab.host(2), lab.host(3), lab.host(4)];
-  const ballast = `${engineDirectory(h2)}/ballast`;
+  let freeDisk: () => Promise<unknown>;
   const target = `/var/lib/${lab.name}/backups`;
   let otherProgram = '';
   return [
@@ -70,7 +146,11 @@ export function faultsOfHosts(lab: Lab): Fault[] {
       begin: () => h3.powerOff(),
       repair: () => h3.powerOn().then(() => h3.startShoald()),
     },
-    { where: 'cluster', kind: 'quorum-at-risk', cause: /^the next lost manager ends the quorum: h3 can’t be reached/ },
+    {
+      where: 'cluster',
+      kind: 'quorum-at-risk',
+      cause: /^the next lost manager ends the quorum: h3 can’t be reached/,
+    },
     { where: 'volume queue', kind: 'volume', cause: /^it is on node h3, which is down/ },
     { where: 'service queue', kind: 'missing-replicas', cause: /^0 of 1 replicas run: .*volume queue.*h3/ },
     {
@@ -83,16 +163,19 @@ export function faultsOfHosts(lab: Lab): Fault[] {
     {
       where: 'h2',
       kind: 'disk-full',
-      cause: /^the disk of \S+ is .*full/,
-      begin: () => h2.exec('fallocate', '-l', '92M', ballast),
-      repair: () => h2.exec('rm', ballast),
+      cause: /^the disk of \S+containerd\S+ is .*full/,
+      async begin() {
+        freeDisk = await fillDisk(h2, containerdDirectory(h2));
+      },
+      repair: () => freeDisk(),
     },
     {
       where: 'h1',
       kind: 'network',
       cause: /8081/,
       async begin() {
-        otherProgram = (await h1.exec('sh', '-c', 'busybox httpd -f -p 8081 >/dev/null 2>&1 & echo $!')).stdout;
+        otherProgram = (await h1.exec('sh', '-c', 'busybox httpd -f -p 8081 >/dev/null 2>&1 & echo $!'))
+          .stdout;
         await waitFor('the other program', 60_000, () => h1.exec('curl', '-s', 'http://127.0.0.1:8081'));
         await create(h1, 'second', ...onH1, '--publish', '8081:80', 'nginx:lab');
       },
@@ -103,8 +186,21 @@ export function faultsOfHosts(lab: Lab): Fault[] {
       kind: 'backup',
       cause: /^its backup failed at .*backups/,
       async begin() {
-        await h1.shoalWithInput('RESTIC_PASSWORD=one\nSHOAL_BACKUP_KEY=two', 'secret', 'create', 'backup', '-');
-        const flags = ['--backup-target', target, '--backup-secret', 'backup', '--backup-schedule', '*/20 * * * * *'];
+        await h1.shoalWithInput(
+          'RESTIC_PASSWORD=one\nSHOAL_BACKUP_KEY=two',
+          'secret',
+          'create',
+          'backup',
+          '-',
+        );
+        const flags = [
+          '--backup-target',
+          target,
+          '--backup-secret',
+          'backup',
+          '--backup-schedule',
+          '*/20 * * * * *',
+        ];
         await h1.shoal('swarm', 'update', ...flags);
       },
       async repair() {
@@ -117,7 +213,8 @@ export function faultsOfHosts(lab: Lab): Fault[] {
       where: 'user ci',
       kind: 'certificate',
       cause: /^its certificate expires in 3 days/,
-      begin: () => h1.shoal('user', 'create', 'ci', '--role', 'view', '--expiry', '72h', '-o', `${h4.dataDir}.first`),
+      begin: () =>
+        h1.shoal('user', 'create', 'ci', '--role', 'view', '--expiry', '72h', '-o', `${h4.dataDir}.first`),
       repair: () => h1.shoal('user', 'renew', 'ci', '-o', `${h4.dataDir}.second`),
     },
   ];

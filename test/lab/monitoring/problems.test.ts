@@ -12,7 +12,7 @@ import { isInstalled } from '../../conda-programs.ts';
 import { formCluster, leaderHost } from '../cluster.ts';
 import { realImage } from '../images/real-images.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
-import { useSmallDisk } from '../maintenance/host-faults.ts';
+import { containerdDirectory, useSmallDisk } from '../maintenance/host-faults.ts';
 import { create, idle, send, serviceOf, waitForRunning } from '../requests.ts';
 import { type Fault, faultsOfHosts, faultsOfServices, onH1 } from './fault-table.ts';
 
@@ -52,7 +52,8 @@ describe('lab: one list of problems', function () {
 
   function assertNamesAll(found: readonly Named[]): true {
     const missing = faults.filter(
-      ({ where, kind, cause }) => !found.some((one) => one.where === where && one.kind === kind && cause.test(one.what)),
+      ({ where, kind, cause }) =>
+        !found.some((one) => one.where === where && one.kind === kind && cause.test(one.what)),
     );
     const names = missing.map(({ where, kind }) => `${where} (${kind})`).join(', ');
     assert.equal(names, '', `not named: ${names}\n${found.map((one) => JSON.stringify(one)).join('\n')}`);
@@ -61,12 +62,13 @@ describe('lab: one list of problems', function () {
 
   before(async function () {
     if (labMissing() || !isInstalled('restic')) return this.skip();
-    lab = await Lab.up(4, 'shoal-problems');
+    lab = await Lab.up(4, 'shoal-problems', { LAB_CONTAINERD_HOSTS: 'h2' });
     h1 = lab.host(1);
     inbox = `/var/lib/${lab.name}/notifications`;
     faults = [...faultsOfHosts(lab), ...faultsOfServices(lab)];
-    await useSmallDisk(lab, lab.host(2));
-    for (const name of ['postgres', 'nginx', 'redis'] as const) await h1.engine('load', '-i', await realImage(name));
+    await useSmallDisk(lab, lab.host(2), containerdDirectory(lab.host(2)));
+    for (const name of ['postgres', 'nginx', 'redis'] as const)
+      await h1.engine('load', '-i', await realImage(name));
     for (const host of lab.hosts.slice(0, 3))
       await host.exec('sh', '-c', '"$0" -e "$1" "$2" >/dev/null 2>&1 &', process.execPath, receiver, inbox);
     await formCluster(lab, 3);
@@ -104,7 +106,9 @@ describe('lab: one list of problems', function () {
     for (const { kind } of faults) assert.ok(stdout.includes(`shoal_problems{kind="${kind}"`), kind);
     assert.ok(notifications().length < faults.length / 2, 'problems share messages');
     for (const { Time, Began } of notifications())
-      assert.ok(Began.some(({ Since }) => Date.parse(Time) - Date.parse(Since) >= 60_000) || Began.length === 0);
+      assert.ok(
+        Began.some(({ Since }) => Date.parse(Time) - Date.parse(Since) >= 60_000) || Began.length === 0,
+      );
   });
 
   it('why begins with the problem, and shows the last log lines', async () => {
@@ -112,7 +116,10 @@ describe('lab: one list of problems', function () {
     assert.match(db, /^service db: crash loop/);
     assert.match(db, /The last log lines of task .*unrecognized configuration parameter "shared_bufers"/s);
     const { stdout: cache } = await h1.shoal('service', 'why', 'cache');
-    assert.match(cache, /^service cache: 0 of 1 .*\n +→ to start it again: shoal service update --force cache\n/);
+    assert.match(
+      cache,
+      /^service cache: 0 of 1 .*\n +→ to start it again: shoal service update --force cache\n/,
+    );
     assert.match(cache, /can't open config file/);
   });
 
@@ -120,7 +127,10 @@ describe('lab: one list of problems', function () {
     await Promise.all(faults.map(({ repair }) => repair?.()));
     await waitFor('the ends to be sent', patienceMs, () => {
       const ended = new Set(notifications().flatMap(({ Ended }) => Ended.map(({ ID }) => ID)));
-      assert.deepEqual(began().filter(({ ID }) => !ended.has(ID)), []);
+      assert.deepEqual(
+        began().filter(({ ID }) => !ended.has(ID)),
+        [],
+      );
       return true;
     });
     assert.deepEqual(await dashboard(), []);
