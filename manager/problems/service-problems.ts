@@ -8,7 +8,14 @@ import { stableRunMs } from '../model/services/failures.ts';
 import { isRecent } from '../model/stored-time.ts';
 import { explainLimit, reasonOf } from '../model/task-reason.ts';
 import type { View } from '../model/view.ts';
-import { endedByItself, isStartingAsAsked, runs, type SlotState, slotStates } from './slot-states.ts';
+import {
+  endedByItself,
+  isStartingAsAsked,
+  lacksAddress,
+  runs,
+  type SlotState,
+  slotStates,
+} from './slot-states.ts';
 
 /** Tasks take a moment to start, and the default restart delay is 5 s. */
 export const graceMs = 10_000;
@@ -201,10 +208,9 @@ function missingReplicas(scene: Scene): Found | undefined {
   const slot = earliest(unexpected, emptySinceOf) ?? earliest(late, emptySinceOf);
   if (!slot) return slotsWithoutTasks(scene);
   const { task, failures } = slot;
-  const lacksAddress = task.Status.State === 'new' && task.Status.Err !== undefined;
   const hasFailed = failures !== undefined && failures.Last.State !== 'complete';
   return {
-    kind: lacksAddress ? 'addresses-exhausted' : 'missing-replicas',
+    kind: lacksAddress(view, task) ? 'addresses-exhausted' : 'missing-replicas',
     Cause: `${countOf(scene)}: ${reasonOfSlot(view, slot, now)}`,
     Remedies: [`shoal service why ${name}`, ...(unexpected.length > 0 ? wayBack(scene) : [])],
     sinceMs: slot.emptySinceMs,

@@ -1,8 +1,11 @@
 /** What the slots of a service are doing, as far as problems depend on it. Pure. */
+
 import type { Failures, Service, Task } from '../../proto/objects/objects.ts';
 import { compareTaskStates, isTerminal } from '../../proto/objects/task-state.ts';
 import { matchesConstraints, parseConstraints } from '../../proto/options/placement-constraint.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
+import { waitsOnFullNetwork } from '../model/networks/address-supply.ts';
+import { clusterAttachments, hasAddresses } from '../model/networks/network-attachment.ts';
 import { failuresWith } from '../model/services/failures.ts';
 import type { View } from '../model/view.ts';
 
@@ -79,4 +82,13 @@ export function isStartingAsAsked(view: View, { Status, NodeID, Private }: Task)
   if (Status.Err || Private.Cause === 'failure' || Private.Cause === 'node') return false;
   const isOnItsWay = compareTaskStates(Status.State, 'assigned') >= 0 && !isTerminal(Status.State);
   return isOnItsWay && view.get('node', NodeID)?.Status.State !== 'down';
+}
+
+export function lacksAddress(view: View, task: Task): boolean {
+  if (!task.Status.Err || compareTaskStates(task.Status.State, 'assigned') >= 0) return false;
+  const spec = view.get('revision', task.RevisionID)?.Spec;
+  return (
+    waitsOnFullNetwork(view, task) ||
+    (spec !== undefined && !hasAddresses(task, clusterAttachments(view, spec)))
+  );
 }
