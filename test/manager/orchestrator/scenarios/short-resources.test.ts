@@ -176,6 +176,19 @@ describe('a full network', () => {
     assert.equal(world.removeService('x').run().running('s').length, 11);
   });
 
+  it('is limited by the smaller of its IPv4 and IPv6 subnets', () => {
+    const world = cluster(1);
+    const Configs = [{ Subnet: '10.9.2.0/24' }, { Subnet: 'fd00::/125' }];
+    const object = makeNetwork('both', { IPv6Enabled: true, IPAMOptions: { Configs } });
+    world.apply([{ op: 'create', kind: 'network', object }]);
+    const running = create(world, 's', 20, on('both')).running('s');
+    assert.deepEqual(
+      running.map((task) => task.NetworksAttachments![0]!.Addresses.length),
+      [2, 2, 2, 2],
+    );
+    assert.match(reasons(world, 's').join(), /no free address in network both \(subnet fd00::\/125\)/);
+  });
+
   it('runs a global service on as many nodes as fit', () => {
     assert.equal(create(cluster(9), 's', 'global', on('a')).running('s').length, 6);
   });
@@ -196,6 +209,22 @@ describe('update: a slot without a suitable node', () => {
     world.setNode('n1', { Description: {} }).runFor(10_000);
     assert.deepEqual([state(world), images(world)], ['completed', ['web:2', 'web:2', 'web:2']]);
   });
+
+  for (const change of [
+    { Status: { State: 'down' } },
+    { Spec: { Availability: 'drain' } },
+    { Spec: { Availability: 'pause' } },
+  ] as const) {
+    it(`does not hold up the others when the node with its volume has ${JSON.stringify(change)}`, () => {
+      const Mounts = [{ Type: 'volume' as const, Source: 'data.{{.Task.Slot}}', Target: '/data' }];
+      const world = create(cluster(3), 's', 3, { TaskTemplate: { ContainerSpec: { Mounts } } });
+      const node = world.running('s')[0]!.NodeID!;
+      update(world.setNode(node, change).runFor(20_000)).runFor(30_000);
+      assert.equal(images(world).filter((one) => one === 'web:2').length, 2);
+      world.setNode(node, { Status: { State: 'ready' }, Spec: { Availability: 'active' } }).runFor(30_000);
+      assert.deepEqual([state(world), images(world)], ['completed', ['web:2', 'web:2', 'web:2']]);
+    });
+  }
 
   it('stops one task at a time when all nodes become suitable at once', () => {
     const world = update(create(cluster(3), 's', 'global'), memory(9)).runFor(60_000);
