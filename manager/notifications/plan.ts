@@ -61,8 +61,14 @@ export function planMessage(seen: Observation, announced: readonly Problem[]): P
   const starts = [...seen.present.values()].flatMap(({ problem, dueMs }) =>
     dueMs === undefined || known.has(problem.ID) ? [] : [{ problem, dueMs }],
   );
+  // Nothing is known about the disks, engine and networks of a node that is down.
+  const down = new Set(
+    [...seen.present.values()].flatMap(({ problem }) =>
+      problem.Kind === 'node-down' ? problem.Object.ID : [],
+    ),
+  );
   const ends = announced
-    .filter(({ ID }) => !seen.present.has(ID))
+    .filter(({ ID, Object: object }) => !seen.present.has(ID) && !down.has(object.ID))
     .map((problem) => {
       const goneMs = seen.goneMs.get(problem.ID) ?? seen.startedMs;
       return { problem, dueMs: Math.max(goneMs + endAfterMs, seen.startedMs + warmUpMs) };

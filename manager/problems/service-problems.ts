@@ -1,9 +1,11 @@
 /** Problems with the tasks of a service: replicas that don't run, crash loops, stuck updates and failed jobs. Pure. */
+
 import type { Problem, ProblemKind } from '../../proto/api/problems.ts';
-import type { Service, Task } from '../../proto/objects/objects.ts';
+import type { RestartPolicy, Service, Task } from '../../proto/objects/objects.ts';
 import { changedAtMs, type Details, problemOf } from '../../proto/problems/problem.ts';
 import { pausedUpdate, serviceObject } from '../../proto/problems/shared-rules.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
+import { unmetDependencies } from '../model/services/dependencies.ts';
 import { stableRunMs } from '../model/services/failures.ts';
 import { isRecent } from '../model/stored-time.ts';
 import { explainLimit, reasonOf } from '../model/task-reason.ts';
@@ -11,16 +13,18 @@ import type { View } from '../model/view.ts';
 import {
   endedByItself,
   isStartingAsAsked,
+  lackingSince,
   lacksAddress,
+  longestStartMs,
   runs,
   type SlotState,
   slotStates,
 } from './slot-states.ts';
 
 /** Tasks take a moment to start, and the default restart delay is 5 s. */
-export const graceMs = 10_000;
-/** A start that a user asked for may take this long, to pull its image and become healthy. */
-const longestStartMs = 5 * 60_000;
+const graceMs = 10_000;
+/** Replicas that are missing one after the other, each for a moment, are listed after this time. */
+const lackingMs = 20_000;
 const failuresOfLoop = 3;
 /** A program that exits with 0 and is started again after such a delay is meant to run from time to time. */
 const periodicDelayMs = 30_000;
@@ -54,8 +58,12 @@ export function serviceProblems(view: View, service: Service, now: number): Prob
 export function isSettled(view: View, service: Service, now: number): boolean {
   const scene = sceneOf(view, service, now);
   const isWaiting = scene.slots.some(({ task }) => !runs(view, task) && task.Status.State !== 'complete');
-  if (isWaiting || scene.filled < scene.wanted) return false;
+  if (isWaiting || isUpdating(service) || scene.filled < scene.wanted) return false;
   return !(crashLoop(scene) ?? failedRuns(scene) ?? pausedUpdate(service));
+}
+
+function isUpdating({ UpdateStatus }: Service): boolean {
+  return UpdateStatus?.State === 'updating' || UpdateStatus?.State === 'rollback_started';
 }
 
 function sceneOf(view: View, service: Service, now: number): Scene {
@@ -131,7 +139,7 @@ function wayBack({ service, name }: Scene): string[] {
 /** Lasts until a run completes. */
 function failedRuns({ view, service, name }: Scene): Found | undefined {
   const ended = (service.Private.Cron?.Runs ?? []).filter(({ Outcome }) =>
-    ['failed', 'complete'].includes(Outcome),
+    ['failed', 'replaced', 'complete'].includes(Outcome),
   );
   const failed = ended.slice(ended.findLastIndex(({ Outcome }) => Outcome === 'complete') + 1);
   const [first, last] = [failed[0], failed.at(-1)];
@@ -139,10 +147,11 @@ function failedRuns({ view, service, name }: Scene): Found | undefined {
   const task = view
     .find('task', 'service', service.ID)
     .findLast(({ Status }) => Status.State === 'failed' || Status.State === 'rejected');
+  const reason = last.Outcome === 'replaced' ? 'it had not ended when the next run began' : task?.Status.Err;
   const which = failed.length > 1 ? `last ${failed.length} scheduled runs` : 'last scheduled run';
   return {
     kind: 'job-failed',
-    Cause: `its ${which} failed${task?.Status.Err ? `: ${task.Status.Err}` : ''}`,
+    Cause: `its ${which} failed${reason ? `: ${reason}` : ''}`,
     Remedies: [`to see its last log lines: shoal service why ${name}`, `shoal service runs ${name}`],
     sinceMs: first.EndedAt ?? first.ScheduledAt,
     TaskID: task?.ID,
@@ -151,11 +160,10 @@ function failedRuns({ view, service, name }: Scene): Found | undefined {
 
 function noRestart(scene: Scene): Found | undefined {
   const { view, service, name, now } = scene;
-  const isUpdating = ['updating', 'rollback_started'].includes(service.UpdateStatus?.State ?? '');
-  // An update starts tasks in these slots again. A scheduled job's run has its outcome.
-  if (isUpdating || service.Private.Cron || scene.filled >= scene.wanted) return undefined;
+  // An update starts tasks in these slots again.
+  if (isUpdating(service) || scene.filled >= scene.wanted) return undefined;
   const finished = scene.empty.filter((slot) => slot.isFinished && refusingPolicy(view, slot.task));
-  const failed = finished.filter((slot) => !hasDoneItsWork(slot));
+  const failed = finished.filter((slot) => !hasDoneItsWork(view, slot));
   const slot =
     earliest(failed, emptySinceOf) ?? (finished.length === scene.empty.length ? finished[0] : undefined);
   if (!slot) return undefined;
@@ -172,20 +180,26 @@ function noRestart(scene: Scene): Found | undefined {
       `if it is no longer needed: shoal service ${remove}`,
     ],
     sinceMs: slot.emptySinceMs,
-    isPlanned: failed.length === 0,
+    // With a topic of its own, the failure before it has ended.
+    ...(failed.length === 0 && { isPlanned: true, topic: 'exited' }),
     TaskID: task.ID,
   };
 }
 
 /** Compose files often have a service that prepares something and exits. */
-function hasDoneItsWork({ task, failures }: SlotState): boolean {
-  return task.Status.State === 'complete' && failures?.Count === 1 && failures.Last.RanMs < stableRunMs;
+function hasDoneItsWork(view: View, { task, failures }: SlotState): boolean {
+  const isShort =
+    task.Status.State === 'complete' && failures !== undefined && failures.Last.RanMs < stableRunMs;
+  return isShort && ['none', 'on-failure'].includes(policyOf(view, task).Condition ?? '');
+}
+
+function policyOf(view: View, task: Task): RestartPolicy {
+  return view.get('revision', task.RevisionID)?.Spec.TaskTemplate.RestartPolicy ?? {};
 }
 
 /** The part of its restart policy because of which a task has no successor. */
 function refusingPolicy(view: View, task: Task): string | undefined {
-  const { Condition, MaxAttempts } =
-    view.get('revision', task.RevisionID)?.Spec.TaskTemplate.RestartPolicy ?? {};
+  const { Condition, MaxAttempts } = policyOf(view, task);
   if (Condition === 'none' || (Condition === 'on-failure' && task.Status.State === 'complete'))
     return `its restart condition is ${Condition}`;
   if (!MaxAttempts || !endedByItself(task)) return undefined;
@@ -205,7 +219,7 @@ function missingReplicas(scene: Scene): Found | undefined {
       !isRecent(emptySinceMs, graceMs, now) && !(isFinished && service.JobStatus),
   );
   const unexpected = late.filter((slot) => !isExpected(scene, slot));
-  const slot = earliest(unexpected, emptySinceOf) ?? earliest(late, emptySinceOf);
+  const slot = earliest(unexpected, emptySinceOf) ?? earliest(late, emptySinceOf) ?? oneOfMany(scene);
   if (!slot) return slotsWithoutTasks(scene);
   const { task, failures } = slot;
   const hasFailed = failures !== undefined && failures.Last.State !== 'complete';
@@ -215,15 +229,19 @@ function missingReplicas(scene: Scene): Found | undefined {
     Remedies: [`shoal service why ${name}`, ...(unexpected.length > 0 ? wayBack(scene) : [])],
     sinceMs: slot.emptySinceMs,
     isPlanned: unexpected.length === 0,
+    ...(unexpected.length === 0 && isPeriodic(scene, slot) && { topic: 'exited' }),
     TaskID: hasFailed && failures.Last.State !== 'rejected' ? failures.Last.ID : undefined,
   };
 }
 
+function oneOfMany({ service, slots, empty, now }: Scene): SlotState | undefined {
+  return service.JobStatus || isRecent(lackingSince(slots) ?? now, lackingMs, now) ? undefined : empty[0];
+}
+
 function isExpected(scene: Scene, slot: SlotState): boolean {
-  const { view, now } = scene;
-  const { task, emptySinceMs } = slot;
-  if (isPeriodic(scene, slot)) return !task.Status.Err;
-  return isStartingAsAsked(view, task) && isRecent(emptySinceMs, longestStartMs, now);
+  return isPeriodic(scene, slot)
+    ? !slot.task.Status.Err
+    : isStartingAsAsked(scene.view, slot.task, scene.now);
 }
 
 /** For a task that keeps failing, the failure says more than the restart delay that its successor waits for. */
@@ -244,21 +262,26 @@ function slotsWithoutTasks(scene: Scene): Found | undefined {
   return { kind: 'missing-replicas', Cause, Remedies: [`shoal service why ${name}`], sinceMs };
 }
 
-/** The old tasks still run, and a new one does not start. */
+/** The old tasks still run, and no new one starts. */
 function waitingUpdate(scene: Scene): Problem | undefined {
   const { view, service, name, now } = scene;
-  const state = service.UpdateStatus?.State;
-  if (state !== 'updating' && state !== 'rollback_started') return undefined;
+  if (!isUpdating(service)) return undefined;
+  const { State, StartedAt = '' } = service.UpdateStatus!;
+  const stuck = (reason: string, sinceMs: number) =>
+    problemOf(serviceObject(service), 'update-stuck', {
+      Cause: `its ${State === 'updating' ? 'update' : 'rollback'} can’t continue: ${reason}`,
+      Remedies: [`shoal service why ${name}`, ...wayBack(scene)],
+      sinceMs,
+    });
   const waitsSince = ({ task, failures }: SlotState) => failures?.Since ?? Date.parse(task.CreatedAt);
   const waiting = scene.slots.filter((slot) => {
     if (!slot.isFilled || slot.isFinished || runs(view, slot.task)) return false;
-    return !isRecent(waitsSince(slot), isStartingAsAsked(view, slot.task) ? longestStartMs : graceMs, now);
+    return !isRecent(waitsSince(slot), graceMs, now) && !isStartingAsAsked(view, slot.task, now);
   });
   const slot = earliest(waiting, waitsSince);
-  if (!slot) return undefined;
-  return problemOf(serviceObject(service), 'update-stuck', {
-    Cause: `its ${state === 'updating' ? 'update' : 'rollback'} can’t continue: ${reasonOfSlot(view, slot, now)}`,
-    Remedies: [`shoal service why ${name}`, ...wayBack(scene)],
-    sinceMs: waitsSince(slot),
-  });
+  if (slot) return stuck(reasonOfSlot(view, slot, now), waitsSince(slot));
+  const [dependency] = unmetDependencies(view, service, true);
+  // The dependency may be starting in the same deploy. How long it has been missing is not known.
+  const isLate = !isRecent(Date.parse(StartedAt), longestStartMs, now);
+  return dependency && isLate ? stuck(dependency, now) : undefined;
 }

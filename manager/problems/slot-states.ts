@@ -6,8 +6,12 @@ import { matchesConstraints, parseConstraints } from '../../proto/options/placem
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { waitsOnFullNetwork } from '../model/networks/address-supply.ts';
 import { clusterAttachments, hasAddresses } from '../model/networks/network-attachment.ts';
-import { failuresWith } from '../model/services/failures.ts';
+import { failuresWith, notRunningSince } from '../model/services/failures.ts';
+import { isRecent } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
+
+/** A start that a user asked for may take this long, to pull its image and become healthy. */
+export const longestStartMs = 5 * 60_000;
 
 export interface SlotState {
   /** One of its tasks runs on a node that is not down; in a job, it may also have completed. */
@@ -18,7 +22,7 @@ export interface SlotState {
   readonly isFinished: boolean;
   /** Including the end of `task`, if it has ended by itself. */
   readonly failures: Failures | undefined;
-  /** Since when it has not been filled. */
+  /** Since when it has not been filled; if it is, when its last gap began. */
   readonly emptySinceMs: number;
 }
 
@@ -47,22 +51,24 @@ function stateOf(view: View, tasks: readonly Task[], isJob: boolean): SlotState 
   const isFilled = tasks.some((one) => runs(view, one) || (isJob && one.Status.State === 'complete'));
   const hasFailed = endedByItself(task) && !(isJob && isFilled);
   const failures = hasFailed ? failuresWith(task) : task.Private.Failures;
-  const emptySinceMs = isFilled ? Number.NaN : emptySince(view, tasks, failures);
+  const stops = tasks.map((one) => (one.Private.RunningSince && notRunningSince(view, one)) || 0);
+  const emptySinceMs = Math.max(task.Private.EmptySince ?? Date.parse(task.CreatedAt), ...stops);
   return { isFilled, task, isFinished: active === undefined, failures, emptySinceMs };
 }
 
-function emptySince(view: View, tasks: readonly Task[], failures: Failures | undefined): number {
-  const stops = tasks.flatMap(({ NodeID, Status, Private }) => {
-    if (Private.RunningSince === undefined) return [];
-    // A task that was lost with its node ends only when the node is back.
-    const lostAt = isTerminal(Status.State) ? undefined : view.get('node', NodeID)?.Private.DownSince;
-    return Math.min(
-      ...[Private.EndedAt, Private.RetiredAt, lostAt].map((at) => at ?? Number.POSITIVE_INFINITY),
+/** Since when one slot or another has been empty; undefined while all are filled. */
+export function lackingSince(slots: readonly SlotState[]): number | undefined {
+  if (slots.every(({ isFilled }) => isFilled)) return undefined;
+  const gaps = slots.map(({ isFilled, task, emptySinceMs }) => ({
+    fromMs: emptySinceMs,
+    untilMs: isFilled ? (task.Private.RunningSince ?? 0) : Number.MAX_VALUE,
+  }));
+  return gaps
+    .sort((left, right) => right.untilMs - left.untilMs)
+    .reduce(
+      (sinceMs, { fromMs, untilMs }) => (untilMs >= sinceMs ? Math.min(sinceMs, fromMs) : sinceMs),
+      Number.MAX_VALUE,
     );
-  });
-  const createdMs = Date.parse(tasks[0]!.CreatedAt);
-  const stoppedMs = Math.max(...stops.filter(Number.isFinite));
-  return Number.isFinite(stoppedMs) ? stoppedMs : Math.min(createdMs, failures?.DownSince ?? createdMs);
 }
 
 function retiredAtMs({ Private }: Task): number {
@@ -77,11 +83,14 @@ export function endedByItself({ Status: { State } }: Task): boolean {
   return State === 'complete' || State === 'failed' || State === 'rejected';
 }
 
-/** Whether a node is starting the task because a user asked for it, and nothing has gone wrong so far. */
-export function isStartingAsAsked(view: View, { Status, NodeID, Private }: Task): boolean {
-  if (Status.Err || Private.Cause === 'failure' || Private.Cause === 'node') return false;
-  const isOnItsWay = compareTaskStates(Status.State, 'assigned') >= 0 && !isTerminal(Status.State);
-  return isOnItsWay && view.get('node', NodeID)?.Status.State !== 'down';
+/** Whether the task is starting because a user asked for it, and nothing has gone wrong so far. */
+export function isStartingAsAsked(view: View, task: Task, now: number): boolean {
+  const { Status, NodeID, CreatedAt, Private } = task;
+  if (Status.Err || Private.Cause === 'failure' || Private.Cause === 'node' || isTerminal(Status.State))
+    return false;
+  return (
+    view.get('node', NodeID)?.Status.State !== 'down' && isRecent(Date.parse(CreatedAt), longestStartMs, now)
+  );
 }
 
 export function lacksAddress(view: View, task: Task): boolean {

@@ -2,13 +2,6 @@
 import type { BackupState } from '../objects/volume.ts';
 import type { StartedOperation } from '../volumes/operations.ts';
 
-/** GET /swarm/backups. */
-export interface BackupReport {
-  readonly Backups: readonly BackupStatus[];
-  /** Services whose schedule does not save all of their volumes. */
-  readonly Obstacles: readonly { readonly Service: string; readonly Reason: string }[];
-}
-
 export interface BackupStatus extends BackupState {
   /** Empty for the cluster's own backup. */
   readonly Volume: string;

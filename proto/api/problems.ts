@@ -10,7 +10,6 @@ export const problemKinds = [
   'job-failed',
   'backup',
   'volume',
-  'image',
   'disk-full',
   'node-down',
   'engine',
@@ -26,7 +25,7 @@ export const problemKinds = [
 export type ProblemKind = (typeof problemKinds)[number];
 
 export interface ProblemObject {
-  readonly Type: 'cluster' | 'node' | 'service' | 'volume' | 'network' | 'image' | 'user';
+  readonly Type: 'cluster' | 'node' | 'service' | 'volume' | 'network' | 'user';
   /** Empty for the cluster. */
   readonly ID: string;
   readonly Name: string;

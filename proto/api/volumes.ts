@@ -132,7 +132,7 @@ export interface RemoveResponse {
   readonly Warnings: readonly string[];
 }
 
-/** An element of GET /swarm/volume-warnings: a service whose mounts don't behave as its spec suggests. */
+/** A service whose mounts don't behave as its spec suggests. */
 export interface MountWarning {
   readonly Service: string;
   readonly Message: string;

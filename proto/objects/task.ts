@@ -51,8 +51,6 @@ export interface Failures {
   Count: number;
   /** When the first one ended. */
   Since: number;
-  /** Since when none has run. */
-  DownSince: number;
   Last: { ID: TaskId; State: TaskState; RanMs: number; Text: string };
 }
 
@@ -86,6 +84,8 @@ export interface Task extends Meta<TaskId> {
     TakesOver?: TaskId;
     /** Why it replaces that task: it ended, its node was lost, it had another revision, or it is moved. */
     Cause?: 'failure' | 'node' | 'update' | 'move';
+    /** Since when its slot has had no running task, if that was so when it was created; ms since the epoch. */
+    EmptySince?: number;
     /** The failures that led to this task. */
     Failures?: Failures;
     /**

@@ -30,7 +30,6 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'POST /swarm/unlock': 'admin',
   'POST /swarm/update': 'admin',
   'POST /swarm/backup': 'admin',
-  'GET /swarm/backups': 'view',
   'POST /swarm/backups': 'admin',
   'POST /swarm/restore': 'admin',
   'POST /swarm/import': 'admin',

@@ -2,7 +2,9 @@
  * Checks the names that a service of a user who is limited to stacks takes or refers to. An alias or host name takes
  * traffic, a dependency delays a service's drain, and autoscaling sends it requests.
  */
+
 import type { Caller } from '../../../proto/objects/access.ts';
+import type { NetworkId } from '../../../proto/objects/ids.ts';
 import { type Service, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
 import { namesOfDependency, serviceOption } from '../../../proto/options/service-options.ts';
 import type { Change } from '../change.ts';
@@ -65,7 +67,8 @@ function refusalOfDnsNames(view: View, caller: Caller, { present, spec }: Servic
     const others = view.find('service', 'network', network.ID).filter((one) => !isOwn(view, caller, one));
     if (others.length === 0 && hasStack(caller, stackOf(view, 'network', network))) continue;
     const reason =
-      whyTaken(view, caller, name) ?? (what === 'alias' ? undefined : whyHidesAlias(view, others, name));
+      whyTaken(view, caller, name) ??
+      (what === 'alias' ? whySharesAlias(view, others, network.ID, name) : whyHidesAlias(view, others, name));
     if (reason !== undefined)
       return `user ${caller.Name} may not give service ${spec.Name} the ${what} ${name} on the shared network ${network.Spec.Name}, because ${reason}. Choose another name, or ask an admin to set it`;
   }
@@ -95,6 +98,24 @@ function whyTaken(view: View, caller: Caller, name: string): string | undefined 
     .list('service')
     .some((one) => one.Spec.Name.toLowerCase() === text && !isOwn(view, caller, one));
   return isTaken ? 'a service outside of the user’s stacks has this name' : undefined;
+}
+
+/** Stacks may share an alias, since each gets its own. Services and containers outside of stacks have no such answer. */
+function whySharesAlias(
+  view: View,
+  neighbours: readonly Service[],
+  network: NetworkId,
+  alias: string,
+): string | undefined {
+  const names = [
+    ...neighbours.flatMap((one) => (stackOf(view, 'service', one) === undefined ? aliasesOf(one.Spec) : [])),
+    ...view
+      .find('node', 'network', network)
+      .flatMap(({ ContainerAttachments = [] }) => ContainerAttachments)
+      .flatMap(({ NetworkID, Names }) => (NetworkID === network ? Names : [])),
+  ];
+  const isUsed = names.some((name) => name.toLowerCase() === alias.toLowerCase());
+  return isUsed ? 'a service or container outside of all stacks has this name on that network' : undefined;
 }
 
 /** An engine answers for the host names of its containers itself, without regard to the stack of the client. */

@@ -1,5 +1,7 @@
-/** The failures in a row of a slot. Each task has those before it, because the history of tasks is short. Pure. */
+/** What went wrong in a slot. Each task has what happened before it, because the history of tasks is short. Pure. */
+
 import type { Failures, Task } from '../../../proto/objects/objects.ts';
+import type { View } from '../view.ts';
 
 /** A task that ran this long has ended the failures before it. */
 export const stableRunMs = 10 * 60_000;
@@ -15,7 +17,15 @@ export function failuresWith(task: Task): Failures {
   return {
     Count: (before?.Count ?? 0) + 1,
     Since: before?.Since ?? EndedAt,
-    DownSince: RunningSince === undefined && before ? before.DownSince : EndedAt,
     Last: { ID: task.ID, State, RanMs, Text: text.slice(0, longestText) },
   };
+}
+
+/** Since when a task has not been running; undefined while it runs. */
+export function notRunningSince(view: View, { CreatedAt, NodeID, Private }: Task): number | undefined {
+  const { RunningSince, EmptySince, EndedAt, RetiredAt = Number.POSITIVE_INFINITY } = Private;
+  if (RunningSince === undefined) return EmptySince ?? Date.parse(CreatedAt);
+  // A task that was lost with its node ends only when the node is back.
+  const stoppedAt = EndedAt ?? view.get('node', NodeID)?.Private.DownSince;
+  return stoppedAt && Math.min(stoppedAt, RetiredAt);
 }

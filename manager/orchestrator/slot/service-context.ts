@@ -9,6 +9,7 @@ import { serviceOption } from '../../../proto/options/service-options.ts';
 import { type Change, newMeta } from '../../model/change.ts';
 import { startingDependencies, unmetDependencies } from '../../model/services/dependencies.ts';
 import { dirtyTest } from '../../model/services/dirty-task.ts';
+import { notRunningSince } from '../../model/services/failures.ts';
 import { slotKey } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
 import { claimsOfSlot, prefersLastNode, volumeNamed } from '../../model/volumes/claims.ts';
@@ -122,6 +123,8 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
   const isDelayed = startAt !== undefined && startAt > now;
   const isHeld = isDelayed || waits || takesOver !== undefined || context.awaitsDependencies(undefined);
   const message = 'pending task scheduling';
+  const before = view.get('task', replaces);
+  const EmptySince = before && takesOver === undefined ? notRunningSince(view, before) : undefined;
   const task: Task = {
     ...newMeta(context.newId<TaskId>()),
     ServiceID: service.ID,
@@ -141,6 +144,7 @@ export function createTask(context: ServiceContext, place: Slot['place'], origin
       ...(replaces === undefined ? {} : { Replaces: replaces }),
       ...(takesOver === undefined ? {} : { TakesOver: takesOver }),
       ...(cause === undefined ? {} : { Cause: cause }),
+      ...(EmptySince === undefined ? {} : { EmptySince }),
       ...(failures && { Failures: failures }),
       ...origin.marks,
     },

@@ -337,7 +337,7 @@ configs: {site: {content: old}}`;
       Slot: 1,
       DesiredState: 'ready',
       Status: { Timestamp: new Date(at).toISOString(), State: 'ready', Message: 'prepared' },
-      Private: { StartAt: at + 900_000, Failures: { Count: 4, Since: at, DownSince: at, Last } },
+      Private: { StartAt: at + 900_000, Failures: { Count: 4, Since: at, Last } },
     });
     host.apply([{ op: 'create', kind: 'task', object: task }]);
     await show(page, '');

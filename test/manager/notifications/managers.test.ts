@@ -120,6 +120,20 @@ describe('notifications: managers', function () {
     assert.deepEqual(news(), []);
   });
 
+  it('reports no end of a node’s problem while the node is down', async () => {
+    await form(1, 'ops');
+    const node = { Object: { Type: 'node', ID: 'n1', Name: 'n1' } } as const;
+    begin('disk', { ...node, Kind: 'disk-full' });
+    await pass(80);
+    problems = [];
+    begin('down', { ...node, Kind: 'node-down' });
+    await pass(80);
+    assert.deepEqual(news(), ['+disk', '+down']);
+    problems = [];
+    await pass(40);
+    assert.deepEqual(news().join(' '), '-disk -down');
+  });
+
   it('waits a minute for a start time in the future', async () => {
     await form(1, 'ops');
     begin('ahead', { Since: since(86_400) });

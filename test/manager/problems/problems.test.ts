@@ -167,6 +167,60 @@ describe('the list of problems', () => {
     assert.deepEqual([plannedAfter(minute), plannedAfter(60 * minute)], [true, undefined]);
   });
 
+  it('ends the failure of a service that then does its work, at the second attempt', () => {
+    const scene = new Scene(restart({ Condition: 'on-failure' }));
+    for (let count = 0; count < 3; count += 1) scene.crash(0);
+    const failure = scene.only();
+    scene.end(scene.world.run().running('web')[0]!, 'complete');
+    assert.equal(scene.only().IsPlanned, true);
+    assert.notEqual(scene.only().ID, failure.ID);
+  });
+
+  it('raises no alarm when a slot that was empty for an hour gets a task again', () => {
+    const global = new Scene({}, { Global: {} });
+    global.world
+      .run()
+      .setNode('n3', { Spec: { Availability: 'drain' } })
+      .run()
+      .pass(60 * minute);
+    global.world.setNode('n3', { Spec: { Availability: 'active' } }).pass(second);
+    assert.deepEqual(global.problems(), []);
+    const once = new Scene(restart({ Condition: 'none' }));
+    once.end(once.world.run().running('web')[0]!, 'complete');
+    once.world
+      .pass(60 * minute)
+      .updateService('web', withImage('web:2'))
+      .pass(second);
+    assert.equal(once.only().IsPlanned, true);
+  });
+
+  it('has an update that waits for a dependency for long', () => {
+    const scene = new Scene();
+    const waiting = (spec: ServiceSpec) => ({
+      ...withImage('web:2')(spec),
+      Labels: { 'shoal.depends-on': 'db' },
+    });
+    scene.world.run().updateService('web', waiting).runFor(minute);
+    assert.deepEqual(scene.problems(), []);
+    scene.world.pass(5 * minute);
+    assert.match(scene.only().Cause, /^its update can’t continue: waiting for dependency db/);
+  });
+
+  it('has a scheduled job that fails without a history of runs, or never ends', () => {
+    const job = (label: string, value: string) => {
+      const Labels = { 'shoal.cron': '*/10 * * * *', [label]: value };
+      const scene = new Scene({ Labels, ...restart({ Condition: 'none' }) }, { ReplicatedJob: {} });
+      scene.world.pass(10 * minute).schedule();
+      return scene;
+    };
+    const forgetful = job('shoal.cron.history', '0');
+    forgetful.end(forgetful.world.active('web')[0]!, 'failed', 'task: non-zero exit (2)');
+    assert.equal(forgetful.only().Kind, 'job-failed');
+    const hanging = job('shoal.cron.overlap', 'replace');
+    hanging.world.report(hanging.world.active('web')[0]!.ID, 'running').pass(10 * minute);
+    assert.match(hanging.only().Cause, /it had not ended when the next run began$/);
+  });
+
   it('takes a slow start in an update as planned, for five minutes', () => {
     const scene = new Scene({ UpdateConfig: { Parallelism: 1, Order: 'stop-first' } });
     const { world } = scene;

@@ -14,7 +14,7 @@ function linkTo({ Type, ID, Name }: ProblemObject): string | undefined {
   if (Type === 'service' || Type === 'volume') return href(`${Type}s`, Name);
   if (Type === 'node') return href('nodes', ID);
   if (Type === 'cluster') return href('nodes');
-  return Type === 'image' ? undefined : href(`${Type}s`);
+  return href(`${Type}s`);
 }
 
 export function ProblemList({ problems }: { problems: readonly Problem[] }) {

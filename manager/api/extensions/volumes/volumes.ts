@@ -21,7 +21,7 @@ import { lookupNode } from '../../http/lookup.ts';
 import { commit, idMaker, jsonBody, managedCluster, pathOf, strictFlag } from '../../http/request.ts';
 import { streamList } from '../../http/response-stream.ts';
 import { type Assignment, assignmentChanges, assignmentResponse } from './assignment.ts';
-import { backupReportRoutes } from './backup-report.ts';
+import { backupUploadRoutes } from './backup-upload.ts';
 import { volumeBackupRoutes } from './backups.ts';
 import { hostPathRoutes } from './compose/host-paths.ts';
 import { imageVolumeRoutes } from './compose/image-volumes.ts';
@@ -36,7 +36,7 @@ const routers: readonly ((host: ApiHost) => Router)[] = [
   removalRoutes,
   moveRoutes,
   volumeBackupRoutes,
-  backupReportRoutes,
+  backupUploadRoutes,
   hostPathRoutes,
   imageVolumeRoutes,
 ];

@@ -207,6 +207,11 @@ describe('access: grants', () => {
       alias('bank_net', 'Exporter'),
       /alias Exporter on the shared network bank_net, because a service/,
     ],
+    [
+      'the alias of a service without a stack there',
+      alias('bank_net', 'auth'),
+      /outside of all stacks has this name/,
+    ],
     ['an alias with a dot there', alias('bank_net', 'api.example.com'), /a name with a dot/],
     ['a host name with a dot there', hostname('api.example.com'), /the host name api.example.com/],
     ["another stack's alias as a host name there", hostname('db'), /has this name as an alias/],
@@ -237,7 +242,13 @@ describe('access: grants', () => {
       for (const name of ['exporter', 'web'])
         await succeeds(cluster.local.post('/services/create', serviceSpec(name, undefined)));
       const db = serviceSpec('bank_db', 'bank', {}, { Networks: [{ Target: 'bank_net', Aliases: ['db'] }] });
-      await succeeds(cluster.local.post('/services/create', db));
+      const login = serviceSpec(
+        'login',
+        undefined,
+        {},
+        { Networks: [{ Target: 'bank_net', Aliases: ['auth'] }] },
+      );
+      for (const other of [db, login]) await succeeds(cluster.local.post('/services/create', other));
       const answer = client.post('/services/create', body);
       if (!refusal) return void (await succeeds(answer));
       assert.match((await answer).json.message, refusal);

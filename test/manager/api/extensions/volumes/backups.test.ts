@@ -1,8 +1,10 @@
 /** The routes for backups and the leader's schedule, on a store in memory. Nodes answer with the snapshots of a table. */
+
 import assert from 'node:assert/strict';
 import type { ManagedCluster } from '../../../../../manager/api/api-host.ts';
 import { backupScheduler } from '../../../../../manager/volumes/backups/backup-scheduler.ts';
-import type { BackupReport, ListedSnapshot } from '../../../../../proto/api/backups.ts';
+import type { ListedSnapshot } from '../../../../../proto/api/backups.ts';
+import type { Problem } from '../../../../../proto/api/problems.ts';
 import type { Snapshot } from '../../../../../proto/backup/snapshot-tags.ts';
 import { type NewId, newId } from '../../../../../proto/objects/ids.ts';
 import type { RestoreOperation } from '../../../../../proto/volumes/backup-requests.ts';
@@ -144,8 +146,10 @@ describe('API: backups of volumes', () => {
       }
       assert.fail('it did not come to rest');
     }
-    const report = async (client = admin): Promise<BackupReport> =>
-      (await succeeds(client.get('/swarm/backups'))).json;
+    const report = async (client = admin): Promise<string[]> =>
+      ((await succeeds(client.get('/swarm/problems'))).json as Problem[])
+        .filter(({ Kind }) => Kind === 'backup')
+        .map((problem) => `${problem.Object.Name}: ${problem.Cause}`);
 
     it('starts one operation for volumes that are mounted together, when its time has come', async () => {
       for (const name of ['pg', 'wal']) cluster.record(name, 'h1');
@@ -157,10 +161,13 @@ describe('API: backups of volumes', () => {
       );
       cluster.host.clock.advance(3 * 3_600_000);
       assert.deepEqual(
-        (await report()).Backups.map(({ Volume, IsOverdue }) => `${Volume} ${IsOverdue}`),
-        ['pg true', 'wal true'],
+        await report(),
+        ['pg', 'wal'].map(
+          (name) =>
+            `${name}: its backup was due at 2026-01-01T01:00:00.000Z and has not been made; none has succeeded yet`,
+        ),
       );
-      assert.deepEqual((await report(await stacks.user({ Stacks: ['shop'] }))).Backups, []);
+      assert.deepEqual(await report(await stacks.user({ Stacks: ['shop'] })), []);
       reconcile();
       assert.equal(cluster.volume('pg').Operation?.Kind, 'backup');
       assert.deepEqual(cluster.volume('wal').Operation, cluster.volume('pg').Operation);
@@ -175,7 +182,7 @@ describe('API: backups of volumes', () => {
       reconcile();
       assert.equal(cluster.volume('bank_data').Backup, undefined);
       assert.deepEqual(
-        (await report()).Obstacles.map(({ Reason }) => Reason),
+        (await report()).map((text) => text.split('it has a backup schedule, but ')[1]),
         [
           'volume bank_data belongs to another stack, so it is not backed up',
           'volume shop_cache is not recorded on one node, so it is not backed up',
@@ -183,7 +190,7 @@ describe('API: backups of volumes', () => {
         ],
       );
       setTarget('');
-      assert.equal((await report()).Obstacles[0]?.Reason, 'the cluster has no backup target');
+      assert.match((await report())[0]!, /but the cluster has no backup target$/);
     });
   });
 });

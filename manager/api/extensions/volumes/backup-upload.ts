@@ -1,6 +1,5 @@
-/** /swarm/backups: the state of all backups, and an upload of the cluster's own backup to the backup target. */
+/** POST /swarm/backups: an upload of the cluster's own backup to the backup target. */
 import { Router } from 'express';
-import type { BackupReport } from '../../../../proto/api/backups.ts';
 import type { BackupState } from '../../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { within } from '../../../../proto/runtime/runtime.ts';
@@ -10,7 +9,6 @@ import {
   backupSettings,
   requireClusterKey,
 } from '../../../model/volumes/backup-credentials.ts';
-import { backupStatuses, scheduleObstacle } from '../../../model/volumes/backup-status.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { clusterObject } from '../../http/lookup.ts';
 import { commit, managedCluster } from '../../http/request.ts';
@@ -18,16 +16,8 @@ import { commit, managedCluster } from '../../http/request.ts';
 /** Longer than a scheduled run that is in progress and the requested one may take. */
 const uploadWaitMs = 61 * 60_000;
 
-export function backupReportRoutes(host: ApiHost): Router {
+export function backupUploadRoutes(host: ApiHost): Router {
   const routes = Router();
-  routes.get('/swarm/backups', async (request, response) => {
-    const { store } = await managedCluster(host, request);
-    const Obstacles = store.list('service').flatMap((service) => {
-      const Reason = scheduleObstacle(store, service);
-      return Reason === undefined ? [] : [{ Service: service.Spec.Name, Reason }];
-    });
-    response.json({ Backups: backupStatuses(store, host.clock.now()), Obstacles } satisfies BackupReport);
-  });
   routes.post('/swarm/backups', async (request, response) => {
     const cluster = await managedCluster(host, request);
     // Incomplete settings are the caller's mistake, and are not stored as a failed backup.
