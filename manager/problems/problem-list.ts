@@ -1,6 +1,9 @@
 /** Keeps the list of problems current on a manager. It examines only the tasks of services that are not settled. */
+
 import type { Problem } from '../../proto/api/problems.ts';
 import type { ServiceId } from '../../proto/objects/ids.ts';
+import type { ClusterNode } from '../../proto/objects/objects.ts';
+import { sameValue } from '../../proto/objects/spec-normalization.ts';
 import type { Clock, Timer } from '../../proto/runtime/runtime.ts';
 import { runInSlices } from '../event-loop/time-slicing.ts';
 import type { Commit, StoreEvent } from '../model/store-event.ts';
@@ -68,8 +71,8 @@ export class ProblemList {
     if (event.kind === 'service') return [event.object.ID];
     if (event.kind !== 'node') return [];
     const { op, object, previous } = event;
-    const isSame =
-      op === 'update' && object.Status.State === previous?.Status.State && object.Spec === previous.Spec;
+    const stateOf = (node: ClusterNode) => [node.Status.State, node.Private.EngineDownSince, node.Spec];
+    const isSame = op === 'update' && previous && sameValue(stateOf(object), stateOf(previous));
     return isSame ? [] : this.#view.find('task', 'node', object.ID).map(({ ServiceID }) => ServiceID);
   }
 

@@ -6,7 +6,7 @@ import { changedAtMs, type Details, problemOf } from '../../proto/problems/probl
 import { pausedUpdate, serviceObject } from '../../proto/problems/shared-rules.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
-import { stableRunMs } from '../model/services/failures.ts';
+import { lostSince, stableRunMs } from '../model/services/failures.ts';
 import { isRecent } from '../model/stored-time.ts';
 import { explainLimit, reasonOf } from '../model/task-reason.ts';
 import type { View } from '../model/view.ts';
@@ -107,7 +107,7 @@ function isLooping({ view, now }: Scene, { task, failures, isFinished }: SlotSta
   if (runs(view, task))
     return isRecent(task.Private.RunningSince ?? now, 2 * failures.Last.RanMs + graceMs, now);
   // A task that can't be placed, or whose node is down, has another problem now.
-  return endedByItself(task) || (!task.Status.Err && view.get('node', task.NodeID)?.Status.State !== 'down');
+  return endedByItself(task) || (!task.Status.Err && lostSince(view, task.NodeID) === undefined);
 }
 
 function isPeriodic({ service }: Scene, { failures }: SlotState): boolean {
@@ -133,7 +133,16 @@ function crashLoop(scene: Scene): Found | undefined {
 
 function wayBack({ service, name }: Scene): string[] {
   const canGoBack = service.PreviousSpec && service.UpdateStatus?.State.startsWith('rollback') === false;
-  return canGoBack ? [`if its last update is the cause: shoal service rollback ${name}`] : [];
+  if (!canGoBack) return [];
+  // After a rollback of the service alone, its next deploy would use the new version again.
+  const before = service.PreviousSpec!.TaskTemplate.ContainerSpec.Configs ?? [];
+  const rotated = service.Spec.TaskTemplate.ContainerSpec.Configs?.find(({ ConfigID, ConfigName }) =>
+    before.some((one) => one.ConfigName === ConfigName && one.ConfigID !== ConfigID),
+  );
+  return [
+    ...(rotated ? [`if its new config is the cause: shoal config rollback ${rotated.ConfigName}`] : []),
+    `if its last update is the cause: shoal service rollback ${name}`,
+  ];
 }
 
 /** Lasts until a run completes. */
@@ -246,7 +255,7 @@ function isExpected(scene: Scene, slot: SlotState): boolean {
 
 /** For a task that keeps failing, the failure says more than the restart delay that its successor waits for. */
 function reasonOfSlot(view: View, { task, failures, isFinished }: SlotState, now: number): string {
-  const isOnLostNode = view.get('node', task.NodeID)?.Status.State === 'down';
+  const isOnLostNode = lostSince(view, task.NodeID) !== undefined;
   const hasOwnReason = isOnLostNode || (task.Status.Err !== undefined && !endedByItself(task));
   if (failures && !hasOwnReason && (failures.Last.State !== 'complete' || endedByItself(task)))
     return `last failure: ${failures.Last.Text}`;

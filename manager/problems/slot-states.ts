@@ -6,7 +6,7 @@ import { matchesConstraints, parseConstraints } from '../../proto/options/placem
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { waitsOnFullNetwork } from '../model/networks/address-supply.ts';
 import { clusterAttachments, hasAddresses } from '../model/networks/network-attachment.ts';
-import { failuresWith, notRunningSince } from '../model/services/failures.ts';
+import { failuresWith, lostSince, notRunningSince } from '../model/services/failures.ts';
 import { isRecent } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
 
@@ -14,7 +14,7 @@ import type { View } from '../model/view.ts';
 export const longestStartMs = 5 * 60_000;
 
 export interface SlotState {
-  /** One of its tasks runs on a node that is not down; in a job, it may also have completed. */
+  /** One of its tasks runs on a node whose engine answers; in a job, it may also have completed. */
   readonly isFilled: boolean;
   /** Its newest task that is to run, or else the one that was last. */
   readonly task: Task;
@@ -76,7 +76,7 @@ function retiredAtMs({ Private }: Task): number {
 }
 
 export function runs(view: View, { Status, NodeID }: Task): boolean {
-  return Status.State === 'running' && view.get('node', NodeID)?.Status.State !== 'down';
+  return Status.State === 'running' && lostSince(view, NodeID) === undefined;
 }
 
 export function endedByItself({ Status: { State } }: Task): boolean {
@@ -88,9 +88,7 @@ export function isStartingAsAsked(view: View, task: Task, now: number): boolean 
   const { Status, NodeID, CreatedAt, Private } = task;
   if (Status.Err || Private.Cause === 'failure' || Private.Cause === 'node' || isTerminal(Status.State))
     return false;
-  return (
-    view.get('node', NodeID)?.Status.State !== 'down' && isRecent(Date.parse(CreatedAt), longestStartMs, now)
-  );
+  return lostSince(view, NodeID) === undefined && isRecent(Date.parse(CreatedAt), longestStartMs, now);
 }
 
 export function lacksAddress(view: View, task: Task): boolean {

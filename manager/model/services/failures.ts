@@ -1,5 +1,6 @@
 /** What went wrong in a slot. Each task has what happened before it, because the history of tasks is short. Pure. */
 
+import type { NodeId } from '../../../proto/objects/ids.ts';
 import type { Failures, Task } from '../../../proto/objects/objects.ts';
 import type { View } from '../view.ts';
 
@@ -26,6 +27,12 @@ export function notRunningSince(view: View, { CreatedAt, NodeID, Private }: Task
   const { RunningSince, EmptySince, EndedAt, RetiredAt = Number.POSITIVE_INFINITY } = Private;
   if (RunningSince === undefined) return EmptySince ?? Date.parse(CreatedAt);
   // A task that was lost with its node ends only when the node is back.
-  const stoppedAt = EndedAt ?? view.get('node', NodeID)?.Private.DownSince;
+  const stoppedAt = EndedAt ?? lostSince(view, NodeID);
   return stoppedAt && Math.min(stoppedAt, RetiredAt);
+}
+
+/** Since when nothing is known about the node's containers, because it is down or its engine does not answer. */
+export function lostSince(view: View, id: NodeId | undefined): number | undefined {
+  const { DownSince, EngineDownSince } = view.get('node', id)?.Private ?? {};
+  return DownSince ?? EngineDownSince;
 }

@@ -106,7 +106,7 @@ export function updateServiceChanges(
     ? withCurrentCredentials(service, withCurrentReplicas(service, asked))
     : withAutoscaledReplicas(service, asked);
   const Autoscale = keptAutoscale(service, Spec);
-  const job = pinsLastRun(view, service, asked) ? undefined : nextRun(service, asked, now);
+  const job = pinsLastRun(view, service, asked) ? undefined : nextRun(service, asked, isRollback, now);
   checkSameService(service, target.revision.Spec);
   if (!isRollback && isCredentialsOnly(service.Spec, target.revision.Spec)) {
     return withCredentialsOf(
@@ -301,6 +301,7 @@ function pinsLastRun(view: View, service: Service, spec: ServiceSpec): boolean {
 function nextRun(
   service: Service,
   spec: ServiceSpec,
+  isRollback: boolean,
   now: number,
 ): { JobStatus: NonNullable<Service['JobStatus']>; cron: Pick<Service['Private'], 'Cron'> } | undefined {
   if (!service.JobStatus) return undefined;
@@ -308,7 +309,8 @@ function nextRun(
   const { Cron } = service.Private;
   if (cronOptions(spec.Labels) === undefined) return { JobStatus, cron: {} };
   const isForced = (spec.TaskTemplate.ForceUpdate ?? 0) !== (service.Spec.TaskTemplate.ForceUpdate ?? 0);
-  if (!isForced) return undefined;
+  // A rollback also changes that number, if the job was forced to run in between.
+  if (!isForced || isRollback) return undefined;
   const Iteration = JobStatus.JobIteration.Index;
   const run: CronRun = { ScheduledAt: now, StartedAt: now, Iteration, Outcome: 'running' };
   return { JobStatus, cron: { Cron: { Schedule: '', ...Cron, Runs: [...(Cron?.Runs ?? []), run] } } };

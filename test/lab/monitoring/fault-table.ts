@@ -160,6 +160,7 @@ export function faultsOfHosts(lab: Lab): Fault[] {
       begin: () => lab.script('crash', 'h4'),
       repair: () => lab.script('start', 'h4'),
     },
+    { where: 'service files', kind: 'missing-replicas', cause: /^0 of 1 replicas run: .*engine/ },
     {
       where: 'h2',
       kind: 'disk-full',

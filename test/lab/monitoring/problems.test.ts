@@ -76,7 +76,8 @@ describe('lab: one list of problems', function () {
     await h1.shoal('network', 'create', '-d', 'overlay', '--subnet', '10.99.0.0/29', 'tiny');
     await create(h1, 'queue', '--constraint', 'node.hostname==h3', '--mount', 'src=queue,dst=/data', ...idle);
     await create(h1, 'slow', ...onH1, '--replicas', '2', 'nginx:lab');
-    await waitForRunning(h1, 'queue', 1);
+    await create(h1, 'files', '--constraint', 'node.hostname==h4', '--mount', 'src=files,dst=/data', ...idle);
+    for (const name of ['queue', 'files']) await waitForRunning(h1, name, 1);
     await waitForRunning(h1, 'slow', 2);
   });
 

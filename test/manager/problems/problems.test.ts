@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
+import { newMeta } from '../../../manager/model/change.ts';
 import { ProblemList } from '../../../manager/problems/problem-list.ts';
 import { problemsOf } from '../../../manager/problems/problems.ts';
 import type { Problem } from '../../../proto/api/problems.ts';
+import type { ConfigId } from '../../../proto/objects/ids.ts';
 import type { ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import type { TaskState } from '../../../proto/objects/task-state.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
@@ -219,6 +221,20 @@ describe('the list of problems', () => {
     const hanging = job('shoal.cron.overlap', 'replace');
     hanging.world.report(hanging.world.active('web')[0]!.ID, 'running').pass(10 * minute);
     assert.match(hanging.only().Cause, /it had not ended when the next run began$/);
+  });
+
+  it('advises to roll back a config whose new version came with the crash loop', () => {
+    const scene = new Scene();
+    for (const ConfigID of ['old', 'new'] as ConfigId[]) {
+      const object = { ...newMeta(ConfigID), Spec: { Name: ConfigID, Labels: {}, Data: '' } };
+      scene.world.apply([{ op: 'create', kind: 'config', object }]);
+      const ContainerSpec = { Image: 'web:1', Configs: [{ ConfigID, ConfigName: 'conf' }] };
+      scene.world
+        .updateService('web', (spec) => ({ ...spec, TaskTemplate: { ContainerSpec } }))
+        .runFor(minute);
+    }
+    for (let count = 0; count < 3; count += 1) scene.crash(0);
+    assert.match(scene.problems()[0]!.Remedies[1]!, /shoal config rollback conf$/);
   });
 
   it('takes a slow start in an update as planned, for five minutes', () => {

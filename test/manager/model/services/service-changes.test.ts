@@ -75,6 +75,10 @@ describe('service changes', () => {
     assert.deepEqual(change(0, 'web:2'), [0, 0]);
     assert.deepEqual(change(1, 'web:2'), [1, 1]);
     assert.deepEqual(change(1, 'web:3'), [1, 1]);
+    assert.deepEqual(change(2, 'web:3'), [2, 2]);
+    const rollbackTo = service().Private.PreviousRevisionID!;
+    apply(updateServiceChanges(store, service(), { rollbackTo }, now, ids).changes);
+    assert.equal(service().Private.Cron?.Runs.length, 2, 'a rollback forces no run');
   });
 
   it('the endpoint follows the spec', () => {
