@@ -25,6 +25,8 @@ import {
 const graceMs = 10_000;
 /** Replicas that are missing one after the other, each for a moment, are listed after this time. */
 const lackingMs = 20_000;
+/** The service runs again after an automatic rollback, so nothing else would end that problem. */
+const rollbackShownMs = 60 * 60_000;
 const failuresOfLoop = 3;
 /** A program that exits with 0 and is started again after such a delay is meant to run from time to time. */
 const periodicDelayMs = 30_000;
@@ -46,7 +48,7 @@ type Found = Details & { readonly kind: ProblemKind };
 export function serviceProblems(view: View, service: Service, now: number): Problem[] {
   const scene = sceneOf(view, service, now);
   const replicas = crashLoop(scene) ?? failedRuns(scene) ?? noRestart(scene) ?? missingReplicas(scene);
-  const update = pausedUpdate(service) ?? (replicas ? undefined : waitingUpdate(scene));
+  const update = pausedUpdate(service) ?? rolledBack(scene) ?? (replicas ? undefined : waitingUpdate(scene));
   return [
     // These kinds turn into each other while the service stays down.
     ...(replicas ? [problemOf(serviceObject(service), replicas.kind, { topic: 'tasks', ...replicas })] : []),
@@ -59,7 +61,7 @@ export function isSettled(view: View, service: Service, now: number): boolean {
   const scene = sceneOf(view, service, now);
   const isWaiting = scene.slots.some(({ task }) => !runs(view, task) && task.Status.State !== 'complete');
   if (isWaiting || isUpdating(service) || scene.filled < scene.wanted) return false;
-  return !(crashLoop(scene) ?? failedRuns(scene) ?? pausedUpdate(service));
+  return !(crashLoop(scene) ?? failedRuns(scene) ?? pausedUpdate(service) ?? rolledBack(scene));
 }
 
 function isUpdating({ UpdateStatus }: Service): boolean {
@@ -269,6 +271,22 @@ function slotsWithoutTasks(scene: Scene): Found | undefined {
   const reason = explainLimit(view, service) ?? 'waiting for the managers to create its tasks';
   const Cause = `${countOf(scene)}: ${reason}`;
   return { kind: 'missing-replicas', Cause, Remedies: [`shoal service why ${name}`], sinceMs };
+}
+
+/** Only an automatic rollback leaves no previous spec. */
+function rolledBack({ service, name, now }: Scene): Problem | undefined {
+  const { State, Message = '', CompletedAt = '' } = service.UpdateStatus ?? {};
+  const sinceMs = Date.parse(CompletedAt);
+  if (State !== 'rollback_completed' || service.PreviousSpec || !isRecent(sinceMs, rollbackShownMs, now))
+    return undefined;
+  return problemOf(serviceObject(service), 'update-rolled-back', {
+    Cause: `it runs its previous version: ${Message}`,
+    Remedies: [
+      `shoal service why ${name}`,
+      'correct the update and deploy it again; this entry ends then, or after an hour',
+    ],
+    sinceMs,
+  });
 }
 
 /** The old tasks still run, and no new one starts. */

@@ -7,6 +7,7 @@ export const problemKinds = [
   'restarts-exhausted',
   'addresses-exhausted',
   'update-stuck',
+  'update-rolled-back',
   'job-failed',
   'backup',
   'volume',

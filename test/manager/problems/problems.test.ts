@@ -237,6 +237,21 @@ describe('the list of problems', () => {
     assert.match(scene.problems()[0]!.Remedies[1]!, /shoal config rollback conf$/);
   });
 
+  it('has an update that the managers rolled back, for an hour', () => {
+    const scene = new Scene({
+      UpdateConfig: { Parallelism: 1, Order: 'start-first', FailureAction: 'rollback' },
+    });
+    scene.world.run().updateService('web', withImage('web:2')).settle().schedule();
+    scene.end(scene.world.active('web').at(-1)!, 'rejected', 'No such image: web:2');
+    scene.world.runFor(minute);
+    assert.match(
+      scene.only().Cause,
+      /^it runs its previous version: rollback completed .*No such image: web:2/,
+    );
+    scene.world.pass(60 * minute);
+    assert.deepEqual(scene.problems(), []);
+  });
+
   it('takes a slow start in an update as planned, for five minutes', () => {
     const scene = new Scene({ UpdateConfig: { Parallelism: 1, Order: 'stop-first' } });
     const { world } = scene;

@@ -113,7 +113,9 @@ function isHealthy(store: View, now: number): boolean {
   if (!nodesAreWell || store.count('volume') > 0) return false;
   return store.list('service').every((service) => {
     const { ID, Spec, UpdateStatus, JobStatus } = service;
-    if (JobStatus || (UpdateStatus && !UpdateStatus.State.endsWith('completed'))) return false;
+    const wasRolledBackByUser = UpdateStatus?.State === 'rollback_completed' && service.PreviousSpec;
+    if (JobStatus || (UpdateStatus && UpdateStatus.State !== 'completed' && !wasRolledBackByUser))
+      return false;
     const tasks = store.find('task', 'service', ID).filter(({ DesiredState }) => DesiredState !== 'remove');
     const slots = new Set(tasks.map(({ Slot, NodeID }) => Slot ?? NodeID));
     const steady = tasks.filter((task) => task.DesiredState === 'running' && isSteady(store, task, now));
