@@ -23,7 +23,6 @@ const problemWords: Partial<Record<ProblemKind, string>> = {
   'node-down': 'down',
   backup: 'backup problem',
   volume: 'volume problem',
-  image: 'image problem',
   engine: 'engine problem',
   network: 'network problem',
   clock: 'clock problem',

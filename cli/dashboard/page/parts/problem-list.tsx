@@ -10,7 +10,7 @@ import { Badge, CommandLine, readable, Time } from './elements.tsx';
 const mostAtFirst = 4;
 const mostAdded = 50;
 
-function linkTo({ Type, ID, Name }: ProblemObject): string | undefined {
+function linkTo({ Type, ID, Name }: ProblemObject): string {
   if (Type === 'service' || Type === 'volume') return href(`${Type}s`, Name);
   if (Type === 'node') return href('nodes', ID);
   if (Type === 'cluster') return href('nodes');
@@ -42,12 +42,11 @@ export function ProblemList({ problems }: { problems: readonly Problem[] }) {
 
 function Item(problem: Problem) {
   const { Object: object, Cause, Since, Remedies, TaskID } = problem;
-  const link = linkTo(object);
   return (
     <li>
       <div class="toolbar">
         <Badge {...problemHealth(problem)} />
-        {link ? <a href={link}>{objectText(object)}</a> : <b>{objectText(object)}</b>}
+        <a href={linkTo(object)}>{objectText(object)}</a>
         <small>
           began <Time at={Since} />
         </small>
