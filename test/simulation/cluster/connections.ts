@@ -3,6 +3,7 @@
  * agents and managers. Messages of agents use the same encodings as over gRPC. Raft's messages do so only in some
  * runs, because encoding them takes a quarter of a run's time.
  */
+
 import { unpack } from 'msgpackr';
 import type {
   ConnectDispatcher,
@@ -14,7 +15,7 @@ import type {
 } from '../../../agent/dispatcher-client.ts';
 import type { WireAssignments, WireSessionMessage } from '../../../agent/message-conversion.ts';
 import type { Dispatcher } from '../../../manager/dispatcher/dispatcher.ts';
-import { notLeader } from '../../../manager/dispatcher/session-errors.ts';
+import { nodeNotFound, notLeader } from '../../../manager/dispatcher/session-errors.ts';
 import type { Message } from '../../../manager/raft/core/types.ts';
 import type { Member, RaftTransport } from '../../../manager/raft/raft-node.ts';
 import {
@@ -152,6 +153,11 @@ export function dispatcherOver(
       refuseClient(identity, server.process);
       return dispatcherOf(server);
     };
+    /** The dispatcher refuses removed nodes itself. For other streams the port does, in caller-authorization.ts. */
+    const authorizeStream = (server: RunningManager): void => {
+      authorized(server);
+      if (!server.manager.store.get('node', nodeId)) throw nodeNotFound(nodeId);
+    };
     const ask = <T>(timeoutMs: number, work: (dispatcher: Dispatcher) => T | Promise<T>): Promise<T> =>
       network.call(
         self,
@@ -202,7 +208,7 @@ export function dispatcherOver(
       const pipe = new StreamPipe<UsageSubscription>(network, self, to, handlers);
       let handle: DuplexHandle<UsageReport> | undefined;
       const { cancel } = opened(pipe, (server) => {
-        authorized(server);
+        authorizeStream(server);
         const board = server.manager.leading()?.usage;
         if (board === undefined) throw notLeader(undefined);
         const watch = board.watch(nodeId, pipe as never);
@@ -222,7 +228,7 @@ export function dispatcherOver(
       const pipe = new StreamPipe<VolumeOrder>(network, self, to, handlers);
       const reports = new OrderedReports<VolumeReport>();
       const { cancel } = opened(pipe, (server) => {
-        authorized(server);
+        authorizeStream(server);
         const hosts = server.manager.leading()?.volumeHosts;
         if (hosts === undefined) throw notLeader(undefined);
         const watch = hosts.watch(nodeId, pipe);
