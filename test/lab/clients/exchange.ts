@@ -51,7 +51,7 @@ export async function enterTask(host: LabHost, service: string, slot?: number): 
   const name = slot === undefined ? [] : ['--filter', `name=^/?${service}\\.${slot}\\.`];
   const filter = ['--filter', `label=com.docker.swarm.service.name=${service}`, ...name];
   const container = await waitFor(`a container of ${service} on ${host.name}`, 30_000, async () => {
-    return (await host.engine('ps', '-q', ...filter)).stdout.split('\n')[0];
+    return (await host.engine('ps', '-q', ...filter)).stdout.split('\n')[0] || undefined;
   });
   return enterContainer(host, container);
 }

@@ -76,7 +76,10 @@ describe('lab: engines, hosts and networks that fail', () => {
       return new Set(running.map((task) => task.Slot)).size === replicas;
     });
     const { ID } = await nodeNamed(first, host.name);
-    const left = (await tasksOf(first, 'web')).filter((task) => task.NodeID === ID);
+    // The failed tasks in the history ended when an earlier test stopped the engine.
+    const left = (await tasksOf(first, 'web')).filter(
+      (task) => task.NodeID === ID && task.Status.State !== 'failed',
+    );
     assert.ok(left.length > 0 && left.every((task) => task.DesiredState === 'shutdown'));
     assert.ok(left.every((task) => /engine unavailable/.test(task.Status.Err ?? '')));
     assert.match((await first.docker('service', 'ps', '--no-trunc', 'web')).stdout, /engine unavailable/);
