@@ -8,7 +8,7 @@ import type { Clock, Timer } from '../../proto/runtime/runtime.ts';
 import { runInSlices } from '../event-loop/time-slicing.ts';
 import type { Commit, StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
-import { problemsOf, withKnownStarts } from './problems.ts';
+import { problemsOf } from './problems.ts';
 import { isSettled } from './service-problems.ts';
 
 /** Without a commit, the list is reused for this long. */
@@ -39,7 +39,7 @@ export class ProblemList {
     const now = this.#clock.now();
     const services = [...this.#candidates()].flatMap((id) => this.#view.get('service', id) ?? []);
     services.sort((left, right) => left.Spec.Name.localeCompare(right.Spec.Name));
-    const problems = withKnownStarts(problemsOf(this.#view, now, services), this.#last?.problems ?? [], now);
+    const problems = problemsOf(this.#view, now, services, this.#last?.problems);
     this.#last = { problems, index, atMs };
     return problems;
   }

@@ -15,8 +15,21 @@ import { mountWarnings } from '../model/volumes/mount-warnings.ts';
 import { backupProblems, scheduleProblems, volumeObject } from './backup-problems.ts';
 import { serviceProblems } from './service-problems.ts';
 
-/** The most likely causes of other problems come first. `unsettled`: the services whose tasks have to be examined. */
-export function problemsOf(view: View, now: number, unsettled = view.list('service')): Problem[] {
+/**
+ * The most likely causes of other problems come first. `unsettled`: the services whose tasks have to be examined.
+ * `before`: the list of a moment ago.
+ */
+export function problemsOf(
+  view: View,
+  now: number,
+  unsettled = view.list('service'),
+  before: readonly Problem[] = [],
+): Problem[] {
+  const lacking = new Set(
+    before
+      .filter(({ Kind }) => Kind === 'missing-replicas' || Kind === 'addresses-exhausted')
+      .map((one) => one.Object.ID),
+  );
   const examined = {
     nodes: view.list('node'),
     networks: view.list('network').map(({ ID, Spec, IPAMOptions }) => ({
@@ -30,13 +43,13 @@ export function problemsOf(view: View, now: number, unsettled = view.list('servi
   const all = [
     ...sharedProblems(examined, now),
     ...volumeProblems(view, now),
-    ...unsettled.flatMap((service) => serviceProblems(view, service, now)),
+    ...unsettled.flatMap((service) => serviceProblems(view, service, now, lacking.has(service.ID))),
     ...backupStatuses(view, now).flatMap(backupProblems),
     ...view
       .list('service')
       .flatMap((service) => [...scheduleProblems(view, service, now), ...mountProblems(view, service, now)]),
   ];
-  return [...groupBy(all, ({ ID }) => ID).values()].flatMap(numbered);
+  return withKnownStarts([...groupBy(all, ({ ID }) => ID).values()].flatMap(numbered), before, now);
 }
 
 /** An object can have several problems on one topic. */
@@ -66,11 +79,7 @@ function mountProblems(view: View, service: Service, sinceMs: number): Problem[]
 }
 
 /** A problem that lasts keeps the earliest start that was known for it. No start is in the future. */
-export function withKnownStarts(
-  problems: readonly Problem[],
-  before: readonly Problem[],
-  now: number,
-): Problem[] {
+function withKnownStarts(problems: readonly Problem[], before: readonly Problem[], now: number): Problem[] {
   const known = new Map(before.filter(({ IsPlanned }) => !IsPlanned).map(({ ID, Since }) => [ID, Since]));
   const present = new Date(now).toISOString();
   return problems.map((problem) => {

@@ -27,6 +27,7 @@ const graceMs = 10_000;
 const lackingMs = 20_000;
 /** The service runs again after an automatic rollback, so nothing else would end that problem. */
 const rollbackShownMs = 60 * 60_000;
+const clockToleranceMs = 2_000;
 const failuresOfLoop = 3;
 /** A program that exits with 0 and is started again after such a delay is meant to run from time to time. */
 const periodicDelayMs = 30_000;
@@ -45,9 +46,11 @@ interface Scene {
 
 type Found = Details & { readonly kind: ProblemKind };
 
-export function serviceProblems(view: View, service: Service, now: number): Problem[] {
+/** `isListed`: it lacked replicas a moment ago, so any replica that is missing continues that problem. */
+export function serviceProblems(view: View, service: Service, now: number, isListed: boolean): Problem[] {
   const scene = sceneOf(view, service, now);
-  const replicas = crashLoop(scene) ?? failedRuns(scene) ?? noRestart(scene) ?? missingReplicas(scene);
+  const replicas =
+    crashLoop(scene) ?? failedRuns(scene) ?? noRestart(scene) ?? missingReplicas(scene, isListed);
   const update = pausedUpdate(service) ?? rolledBack(scene) ?? (replicas ? undefined : waitingUpdate(scene));
   return [
     // These kinds turn into each other while the service stays down.
@@ -222,12 +225,14 @@ function stopReason(view: View, { task }: SlotState, now: number): string {
   return order?.Text ?? (reasonOf(view, task, now) || 'it was stopped');
 }
 
-function missingReplicas(scene: Scene): Found | undefined {
+function missingReplicas(scene: Scene, isListed: boolean): Found | undefined {
   const { view, service, name, now } = scene;
   if (scene.filled >= scene.wanted) return undefined;
+  // A start in the future was stored while a clock was ahead, and may be long ago.
+  const isLate = (sinceMs: number) =>
+    isListed || now - sinceMs >= graceMs || sinceMs - now > clockToleranceMs;
   const late = scene.empty.filter(
-    ({ emptySinceMs, isFinished }) =>
-      !isRecent(emptySinceMs, graceMs, now) && !(isFinished && service.JobStatus),
+    ({ emptySinceMs, isFinished }) => isLate(emptySinceMs) && !(isFinished && service.JobStatus),
   );
   const unexpected = late.filter((slot) => !isExpected(scene, slot));
   const slot = earliest(unexpected, emptySinceOf) ?? earliest(late, emptySinceOf) ?? oneOfMany(scene);

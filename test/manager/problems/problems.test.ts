@@ -17,6 +17,7 @@ const minute = 60_000;
 class Scene {
   readonly world = new World();
   readonly #list: ProblemList;
+  #before: readonly Problem[] = [];
 
   constructor(over: Parameters<typeof makeSpec>[0] = {}, Mode?: ServiceSpec['Mode']) {
     const { world } = this;
@@ -31,8 +32,10 @@ class Scene {
   /** Looking only at the services that changed must find the same as looking at all. */
   problems(): Problem[] {
     const listed = this.#list.list();
-    const withoutStart = (all: readonly Problem[]) => all.map(({ Since: _since, ...rest }) => rest);
-    assert.deepEqual(withoutStart(listed), withoutStart(problemsOf(this.world.store, this.world.now)));
+    const { store, now } = this.world;
+    const ofAll = problemsOf(store, now, undefined, this.#before);
+    this.#before = listed;
+    assert.deepEqual(listed, ofAll);
     return listed.filter((problem) => problem.Object.Type === 'service');
   }
 
@@ -250,6 +253,15 @@ describe('the list of problems', () => {
     );
     scene.world.pass(60 * minute);
     assert.deepEqual(scene.problems(), []);
+  });
+
+  it('has missing replicas without a pause after a clock that was ahead is set right', () => {
+    const scene = new Scene({ TaskTemplate: nowhere });
+    scene.world.run().now -= 29 * second;
+    for (let passed = 0; passed < 60; passed += 1) {
+      assert.equal(scene.only().Kind, 'missing-replicas');
+      scene.world.now += second;
+    }
   });
 
   it('takes a slow start in an update as planned, for five minutes', () => {
