@@ -133,7 +133,9 @@ function chooseKept(context: ServiceContext, healthy: readonly Task[]): Task[] {
   // While an update is paused, a task that leaves its node is replaced by a task that is dirty, too.
   const staying = isPaused(context.service) ? replaceable.filter((task) => !isLeaving(context, task)) : [];
   const lasting = preferred(healthy.filter((task) => !replaceable.includes(task))) ?? preferred(staying);
-  const other = preferred(replaceable.filter((task) => task !== lasting));
+  const others = replaceable.filter((task) => task !== lasting);
+  // When the node is drained during a start-first update, the old task must not replace the new one.
+  const other = others.find((task) => isServing(task) && !context.isDirty(task)) ?? preferred(others);
   if (lasting && other && isServing(other) && !isServing(lasting)) {
     return isCancelled(context, lasting, other) ? [other] : [lasting, other];
   }

@@ -476,3 +476,20 @@ describe('rollout: managers whose clocks differ', () => {
     assert.deepEqual(images(world), ['web:2']);
   });
 });
+
+describe('orchestrator: a drain during a start-first update', () => {
+  it('keeps the new task, not the old one, when both run on the drained node', () => {
+    const UpdateConfig = { Parallelism: 1, Order: 'start-first' } as const;
+    const world = new World(1).createService('web', makeSpec({ UpdateConfig })).run();
+    world.updateService('web', (spec) => ({ ...spec, TaskTemplate: { ContainerSpec: { Image: 'web:2' } } }));
+    const next = world.settle().schedule().active('web')[1]!;
+    world
+      .report(next.ID, 'running')
+      .setNode('n1', { Spec: { Availability: 'drain' } })
+      .settle();
+    assert.deepEqual(
+      world.running('web').map((task) => world.image(task)),
+      ['web:2'],
+    );
+  });
+});
