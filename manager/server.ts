@@ -164,7 +164,7 @@ export class ManagerServer {
         mayReEnrol: (call, nodeId) => mayReEnrol(store, call, nodeId),
       });
       created.#context.blobs.start();
-      manager.problems.keepCurrent();
+      manager.problems.keepCurrent(log);
       return created;
     } catch (error) {
       peers.close();

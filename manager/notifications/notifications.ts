@@ -3,9 +3,11 @@
  * requests, and the record of what was sent. It runs on every manager: the leader reports the list, and each manager
  * its own loss of the quorum. Without webhooks it has no timer.
  */
+
 import type { Delivery, Notification } from '../../proto/api/notifications.ts';
 import type { Problem } from '../../proto/api/problems.ts';
 import { type NodeId, newId } from '../../proto/objects/ids.ts';
+import { messageOf } from '../../proto/runtime/errors.ts';
 import { type Clock, type Log, type Random, type Timer, withTimeout } from '../../proto/runtime/runtime.ts';
 import type { Propose } from '../model/change.ts';
 import type { Webhook } from '../model/kinds/webhooks.ts';
@@ -94,8 +96,12 @@ export class Notifier {
     });
     const check = (): void => {
       this.#timer = clock.after(checkMs, check);
-      this.#checkList();
       this.#checkQuorum();
+      try {
+        this.#checkList();
+      } catch (error) {
+        log.error({ error: messageOf(error) }, "can't read the list of problems; trying again");
+      }
     };
     this.#timer = clock.after(checkMs, check);
   }

@@ -4,7 +4,8 @@ import type { Problem } from '../../proto/api/problems.ts';
 import type { ServiceId } from '../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../proto/objects/objects.ts';
 import { sameValue } from '../../proto/objects/spec-normalization.ts';
-import type { Clock, Timer } from '../../proto/runtime/runtime.ts';
+import { messageOf } from '../../proto/runtime/errors.ts';
+import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
 import { runInSlices } from '../event-loop/time-slicing.ts';
 import type { Commit, StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
@@ -51,13 +52,18 @@ export class ProblemList {
   }
 
   /** Looks from time to time also when nobody asks, because the state does not have the start of every problem. */
-  keepCurrent(waitMs = refreshMs): void {
+  keepCurrent(log: Log, waitMs = refreshMs): void {
     this.#timer = this.#clock.after(waitMs, async () => {
       const startMs = this.#clock.monotonicMs();
-      await runInSlices(this.#clock, this.#dropSettled(), () => this.#isStopped);
+      try {
+        await runInSlices(this.#clock, this.#dropSettled(), () => this.#isStopped);
+        if (!this.#isStopped) this.list();
+      } catch (error) {
+        // All managers have the same state, so an error here would end them all.
+        log.error({ error: messageOf(error) }, "can't update the list of problems; trying again");
+      }
       if (this.#isStopped) return;
-      this.list();
-      this.keepCurrent(Math.max(refreshMs, (this.#clock.monotonicMs() - startMs) / refreshShare));
+      this.keepCurrent(log, Math.max(refreshMs, (this.#clock.monotonicMs() - startMs) / refreshShare));
     });
   }
 

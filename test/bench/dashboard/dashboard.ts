@@ -79,12 +79,12 @@ async function measure({ runs = 5, progress }: BenchOptions): Promise<Metric[]> 
 }
 
 /** The whole process's use of the processor while the list is kept current, and read as for a webhook. */
-async function shareOfProblemList({ problems, clock }: TestHost): Promise<number> {
+async function shareOfProblemList({ problems, clock, log }: TestHost): Promise<number> {
   const durationMs = sized(60_000, 100);
   problems.list();
   // The garbage of building the cluster is collected first.
   await delay(clock, durationMs / 4);
-  problems.keepCurrent();
+  problems.keepCurrent(log);
   const reader = setInterval(() => problems.list(), 2_000);
   const before = process.cpuUsage();
   await delay(clock, durationMs);

@@ -1,4 +1,5 @@
 /** Notifications of real managers in virtual time. The test sets the list of problems and the webhooks' answers. */
+
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServiceChanges } from '../../../manager/model/services/service-changes.ts';
@@ -6,6 +7,7 @@ import type { Post } from '../../../manager/notifications/http-post.ts';
 import type { Notification } from '../../../proto/api/notifications.ts';
 import type { Problem } from '../../../proto/api/problems.ts';
 import { newId } from '../../../proto/objects/ids.ts';
+import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { type GroupSeat, ManagerGroup } from '../manager-group.ts';
 import { makeSpec } from '../orchestrator/world/objects.ts';
 import { testProblem, testWebhook } from './examples.ts';
@@ -132,6 +134,23 @@ describe('notifications: managers', function () {
     problems = [];
     await pass(40);
     assert.deepEqual(news().join(' '), '-disk -down');
+  });
+
+  it('continues after the list of problems could not be made', async () => {
+    await form(1, 'ops');
+    const { store, problems: list } = group.leader();
+    const real = store.list.bind(store);
+    const errors: unknown[] = [];
+    list.keepCurrent({ ...silentLog, error: (fields: object) => void errors.push(fields) });
+    store.list = (kind) => (kind === 'network' ? assert.fail('broken rule') : real(kind));
+    problems = [undefined as never];
+    await pass(12);
+    assert.deepEqual(errors, [{ error: 'broken rule' }, { error: 'broken rule' }]);
+    store.list = real;
+    problems = [];
+    begin('web');
+    await pass(80);
+    assert.deepEqual(news(), ['+web']);
   });
 
   it('waits a minute for a start time in the future', async () => {
