@@ -78,6 +78,8 @@ const managerMayImport: Record<string, string[]> = {
   usage: ['model'],
   images: ['model'],
   notifications: ['model'],
+  certificates: ['model'],
+  routes: ['model'],
   problems: ['model', 'event-loop'],
   maintenance: ['model', 'ca'],
   api: ['model', 'store', 'stack', 'ca', 'logs', 'exec'],
@@ -133,13 +135,14 @@ function mayImport(from: string, to: string): boolean {
 }
 
 const pureFiles = [
-  /^proto\/(compose|networks|objects|options|problems)\//,
+  /^proto\/(compose|networks|objects|options|problems|routes)\//,
   /^manager\/problems\/(?!problem-list)/,
   /\/maintenance\/(cleanup-rules|firewall-listings|needed-images|network-probe-plan|port-paths)\.ts$/,
   /^manager\/(raft\/core|model|orchestrator|scheduler|allocator|stack)\//,
   /^manager\/api\/access\/(route-rights|authentication|target-check|filtered-store)\.ts$/,
   /\/volumes\/(operations\/(cleanup-plan|move-targets)|backups\/backup-(scheduler|figures)|archive-plan|restore-plan|copy-names|intents|compose\/image-nodes)\.ts$/,
   /\/notifications\/(formats|lost-quorum|new-webhook)\.ts$/,
+  /^manager\/routes\/(certificate-records|served-state|server-status)\.ts$/,
   /^manager\/api\/validation\/removal-intents\.ts$/,
   /^manager\/images\/(disk-reserve|leases)\.ts$/,
   /^proto\/images\/(cluster-images|manifest|references)\.ts$/,

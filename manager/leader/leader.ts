@@ -25,6 +25,9 @@ import type { Commit, StoreEvent } from '../model/store-event.ts';
 import { autoscaler } from '../orchestrator/autoscale.ts';
 import { reconcilers } from '../orchestrator/orchestrator.ts';
 import type { RaftNode } from '../raft/raft-node.ts';
+import { certificateRecords } from '../routes/certificate-records.ts';
+import { RoutePublisher } from '../routes/route-publisher.ts';
+import { routeStatusExpiry } from '../routes/server-status.ts';
 import { rebalancer } from '../scheduler/rebalance.ts';
 import { schedulerReconciler } from '../scheduler/scheduler.ts';
 import type { Store } from '../store/store.ts';
@@ -80,6 +83,8 @@ export function decisions(usage: UsageOf): Decisions {
       schedulerReconciler(),
       backupScheduler,
       imageExpiry,
+      certificateRecords,
+      routeStatusExpiry,
       rebalancer(),
       rootRotation,
       networkKeyRotation,
@@ -104,6 +109,7 @@ export class Leader {
   readonly usage: UsageCollector;
   readonly maintenance: Maintenance;
   readonly volumeHosts: VolumeHosts;
+  readonly routes: RoutePublisher;
   readonly #components: LeaderComponent[] = [];
   readonly #options: LeaderOptions;
   readonly #loop: ReconcileLoop;
@@ -123,6 +129,7 @@ export class Leader {
     this.usage = this.#add(new UsageCollector({ store, clock }));
     this.maintenance = this.#add(new Maintenance(store, clock));
     this.volumeHosts = this.#add(new VolumeHosts({ store, propose, clock, log }));
+    this.routes = this.#add(new RoutePublisher(options));
     this.#add(new ClusterBackups(options));
     const { clockReader, raft } = options;
     const operations = { ...options, hosts: this.volumeHosts, members: () => raft.status().members };

@@ -1,5 +1,6 @@
 /** The list of stored kinds, each declared in kinds/, and the types that follow from it. */
 
+import { acmeAccount, certificate } from './kinds/certificates.ts';
 import { cluster, node, user } from './kinds/cluster.ts';
 import { image } from './kinds/images.ts';
 import type { StoredKind, TableIndex } from './kinds/kind.ts';
@@ -26,6 +27,8 @@ const declared = {
   volume,
   image,
   webhook,
+  certificate,
+  acmeAccount,
 };
 
 export type Kind = keyof typeof declared;

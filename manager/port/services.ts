@@ -19,6 +19,7 @@ import { registerLogs } from '../logs/log-service.ts';
 import { registerMaintenance } from '../maintenance/maintenance-service.ts';
 import { registerManagerAddress } from '../manager-address.ts';
 import { likelySuccessor } from '../raft/membership/leader-failover.ts';
+import { registerRoutes } from '../routes/route-service.ts';
 import { registerUsage } from '../usage/usage-service.ts';
 import { registerVolumeHosts } from '../volumes/volume-hosts-service.ts';
 import { registerMembership } from './membership.ts';
@@ -52,6 +53,7 @@ export function registerServices(server: RpcServer, context: PortContext): void 
   registerRestart(server, () => leader().restarts, requireCaller);
   registerDataPlanes(server, leadership, requireCaller);
   registerLogs(server, () => leader().logs, requireCaller);
+  registerRoutes(server, () => leader().routes, requireCaller);
   registerUsage(server, () => leader().usage, requireCaller);
   registerMaintenance(
     server,

@@ -5,7 +5,7 @@
 
 import { canEncrypt, hasRoutingMesh, networkKey } from '../../proto/networks/data-plane.ts';
 import { blockingProblem } from '../../proto/networks/node-problems.ts';
-import { isIngressPort, needsIngress } from '../../proto/networks/published-ports.ts';
+import { hasIngressPorts, isIngressPort } from '../../proto/networks/published-ports.ts';
 import { dataPlaneMissingLabel } from '../../proto/objects/node-labels.ts';
 import { encryptedOption, type PortConfig, type Service } from '../../proto/objects/objects.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
@@ -25,7 +25,7 @@ import { hasOrHave, nodes, whyUnable } from './unschedulable-reason.ts';
  * client's address.
  */
 export function routingMesh({ view, table, spec }: PlacementRequest): NodeFilter | undefined {
-  if (!needsIngress(spec)) return undefined;
+  if (!hasIngressPorts(spec)) return undefined;
   const ports = (spec.EndpointSpec?.Ports ?? []).filter(isIngressPort);
   const nameOf = (port: PortConfig) => port.PublishedPort || port.TargetPort;
   const what = `port ${nameOf(ports[0]!)} is published in ingress mode`;

@@ -2,7 +2,9 @@
  * A service's endpoint: its published ports with all defaults set. It is stored when the service is created, and
  * the allocator completes it.
  */
+
 import type { EndpointSpec, PortConfig, Service, ServiceSpec } from '../objects/objects.ts';
+import { hasRoutes } from '../routes/route.ts';
 import { groupBy } from '../runtime/grouping.ts';
 
 /** The range of ports assigned to services that publish one without a number, as in Docker. */
@@ -51,9 +53,13 @@ export function isIngressPort(port: PortConfig): boolean {
   return port.PublishMode !== 'host';
 }
 
-/** Whether a service publishes a port in ingress mode: its tasks then join the ingress network. */
-export function needsIngress(spec: Pick<ServiceSpec, 'EndpointSpec'>): boolean {
+export function hasIngressPorts(spec: Pick<ServiceSpec, 'EndpointSpec'>): boolean {
   return (spec.EndpointSpec?.Ports ?? []).some(isIngressPort);
+}
+
+/** Whether a service's tasks join the ingress network. */
+export function needsIngress(spec: Pick<ServiceSpec, 'EndpointSpec' | 'Labels'>): boolean {
+  return hasIngressPorts(spec) || hasRoutes(spec);
 }
 
 /** Protocol and number of a published port. Only one service may publish it in ingress mode. */

@@ -22,6 +22,8 @@ export type UserId = Id<'user'>;
 export type VolumeId = Id<'volume'>;
 export type ImageId = Id<'image'>;
 export type WebhookId = Id<'webhook'>;
+export type CertificateId = Id<'certificate'>;
+export type AcmeAccountId = Id<'acmeAccount'>;
 
 /** Creates new identifiers; given to code that must not use random numbers itself. */
 export type NewId = <I extends Id<string>>() => I;

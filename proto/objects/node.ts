@@ -50,6 +50,13 @@ export interface NodeProblem {
   Since: string;
 }
 
+/** How a node serves routes, as it reported last. */
+export interface RouteServerStatus {
+  readonly IsServing: boolean;
+  /** Host: the only host name that is affected. Since: when the node first reported it; RFC 3339. */
+  readonly Problems: readonly { Message: string; Remedy?: string; Host?: string; Since: string }[];
+}
+
 /** A container that is no task on a network of the cluster. */
 export interface ContainerAttachment {
   /** Chosen by the agent. */
@@ -108,6 +115,8 @@ export interface ClusterNode extends Meta<NodeId> {
   ContainerAddresses?: ContainerAddress[];
   /** The problems that its data plane reported last; absent or empty: none. */
   Problems?: NodeProblem[];
+  /** Absent until it has tried to serve routes, and again when it is no longer to serve any. */
+  RouteServer?: RouteServerStatus;
   /** The addresses, routes and resolvers of its host; absent for stock engines and older agents. */
   HostNetworks?: readonly HostNetwork[];
   /** The named volumes of its engine as last reported, by name; absent for stock engines and older agents. */

@@ -19,6 +19,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `port-addresses`: publishes ports on single addresses of its host
  * - `images`: pulls the images that the cluster keeps
  * - `cleanup-plans`: says what a cleanup policy would remove
+ * - `routes`: serves routes with HAProxy
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -30,6 +31,7 @@ export const agentCapabilities = [
   'port-addresses',
   'images',
   'cleanup-plans',
+  'routes',
 ] as const;
 export type AgentCapability = (typeof agentCapabilities)[number];
 

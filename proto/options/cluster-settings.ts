@@ -5,6 +5,7 @@
 
 import type { CleanupPolicy } from '../generated/shoal/v1/CleanupPolicy.ts';
 import type { Labels, SwarmSpec } from '../objects/objects.ts';
+import { checkRouteSettings } from '../routes/settings.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { parseDurationMs } from '../syntax/duration.ts';
 
@@ -46,6 +47,7 @@ export function cleanupPolicyOf(spec: Pick<SwarmSpec, 'Labels'> | undefined): Cl
 
 /** Throws 'invalid-argument' for invalid values of these settings. */
 export function checkClusterSettings(labels: Labels): void {
+  checkRouteSettings(labels);
   const replicas = labels[maxReplicasLabel];
   if (replicas !== undefined && parseMaxReplicas(replicas) === undefined) {
     throw invalid(maxReplicasLabel, `a whole number from 1 to ${highestMaxReplicas}`, replicas);

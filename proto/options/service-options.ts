@@ -6,7 +6,9 @@
  * Changing such a label restarts no task, as a service's labels are not a property of its containers
  * (dirty-task.ts).
  */
+
 import { type Labels, stackLabel } from '../objects/objects.ts';
+import { parseRoute, type Route, routeName, routeTexts } from '../routes/route.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { parseDurationMs } from '../syntax/duration.ts';
 import { parseSelector } from '../syntax/metric-selector.ts';
@@ -54,6 +56,10 @@ export interface ServiceOptions {
   readonly ingress: (typeof ingressModes)[number];
   /** The published ports that answer only on certain addresses; port-addresses.ts reads and checks them. */
   readonly publishAddresses: string | undefined;
+  /** The host names and paths under which it answers HTTP requests. */
+  readonly route: readonly Route[];
+  /** The names of secrets that together have its own certificates and their keys, in the form of dependencies. */
+  readonly 'route.certificate': readonly string[];
   /** What its tasks wait for before they start. */
   readonly dependsOn: readonly Dependency[];
   /** How tasks get a new version of a config or secret. */
@@ -134,11 +140,15 @@ interface Option<T> {
 
 /** Describes the valid values, as the end of a sentence. */
 class BadOption extends Error {}
+/** Describes what is wrong without repeating the whole value. */
+class BadEntry extends Error {}
 
 /** The parser and default of each option. The label of `dependsOn` is `shoal.depends-on`, and so on. */
 const options: { readonly [K in keyof ServiceOptions]: Option<ServiceOptions[K]> } = {
   ingress: { absent: 'all', parse: (value) => oneOf(ingressModes, value) },
   publishAddresses: { absent: undefined, parse: (value) => value },
+  route: { absent: [], parse: parseRoutes },
+  'route.certificate': { absent: [], parse: parseSecretNames },
   dependsOn: { absent: [], parse: parseDependencies },
   rotate: { absent: { kind: 'restart' }, parse: parseRotate },
   partition: { absent: { afterMs: 0 }, parse: parsePartition },
@@ -273,6 +283,11 @@ function readOption(option: keyof ServiceOptions, value: string): unknown {
   try {
     return options[option].parse(value);
   } catch (error) {
+    if (error instanceof BadEntry)
+      throw new ShoalError(
+        'invalid-argument',
+        `ServiceSpec.Labels: ${optionLabel(option)}: ${error.message}`,
+      );
     if (!(error instanceof BadOption)) throw error;
     throw new ShoalError(
       'invalid-argument',
@@ -294,6 +309,25 @@ function oneOf<T extends string>(allowed: readonly T[], value: string): T {
   const found = allowed.find((one) => one === value);
   if (found === undefined) throw new BadOption(`must be one of ${allowed.join(', ')}`);
   return found;
+}
+
+function parseRoutes(value: string): Route[] {
+  const routes = new Map<string, Route>();
+  for (const text of routeTexts(value)) {
+    const route = parseRoute(text);
+    if ('fault' in route) throw new BadEntry(`${JSON.stringify(text)} ${route.fault}`);
+    if (routes.has(routeName(route))) throw new BadEntry(`${routeName(route)} is there twice`);
+    routes.set(routeName(route), route);
+  }
+  if (routes.size === 0) throw new BadOption('must be HOST[/PATH]=PORT, or several separated by commas');
+  return [...routes.values()];
+}
+
+function parseSecretNames(value: string): string[] {
+  const names = value.split(',').map((name) => name.trim());
+  if (names.every((name) => /^[\w.-]{1,64}$/.test(name))) return names;
+  // The value may be a key that was pasted here.
+  throw new BadEntry('must be names of secrets, separated by commas');
 }
 
 function parseShare(value: string): number {
@@ -458,7 +492,7 @@ export function formatDependencies(dependencies: readonly Dependency[]): string 
 }
 
 /** The service names that a dependency may refer to: first one in the service's own stack, then any. */
-export function namesOfDependency(labels: Labels, dependency: Dependency): string[] {
+export function namesOfDependency(labels: Labels, dependency: Pick<Dependency, 'service'>): string[] {
   const stack = labels[stackLabel];
   return stack ? [`${stack}_${dependency.service}`, dependency.service] : [dependency.service];
 }
@@ -466,4 +500,11 @@ export function namesOfDependency(labels: Labels, dependency: Dependency): strin
 /** All service names that a service with `labels` may depend on. */
 export function dependencyNames(labels: Labels): string[] {
   return serviceOption(labels, 'dependsOn').flatMap((one) => namesOfDependency(labels, one));
+}
+
+/** All names of secrets that a service with `labels` may take certificates from. */
+export function certificateSecretNames(labels: Labels): string[] {
+  return serviceOption(labels, 'route.certificate').flatMap((service) =>
+    namesOfDependency(labels, { service }),
+  );
 }

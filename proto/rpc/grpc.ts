@@ -7,6 +7,7 @@ import { loadSync } from '@grpc/proto-loader';
 import type { ProtoGrpcType as DataPlanePackage } from '../generated/data-plane.ts';
 import type { ProtoGrpcType as ExecPackage } from '../generated/exec.ts';
 import type { ProtoGrpcType as NodePackage } from '../generated/node.ts';
+import type { ProtoGrpcType as RoutesPackage } from '../generated/routes.ts';
 import type { ProtoGrpcType as ShoalPackage } from '../generated/shoal.ts';
 import type { ProtoGrpcType as SwarmkitPackage } from '../generated/swarmkit.ts';
 import type { ProtoGrpcType as UsagePackage } from '../generated/usage.ts';
@@ -33,6 +34,7 @@ type Shoal = ShoalPackage['shoal']['v1'] &
   DataPlanePackage['shoal']['v1'] &
   ExecPackage['shoal']['v1'] &
   NodePackage['shoal']['v1'] &
+  RoutesPackage['shoal']['v1'] &
   VolumesPackage['shoal']['v1'] &
   UsagePackage['shoal']['v1'];
 

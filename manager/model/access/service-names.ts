@@ -48,9 +48,7 @@ function refusalOfReferences(
     view.find('service', 'name', name)[0] ?? created.find(({ Spec }) => Spec.Name === name);
   const kept = present ? referredNames(present) : [];
   for (const service of referredNames(spec).filter((name) => !kept.includes(name))) {
-    const found = namesOfDependency(spec.Labels, { service, condition: 'service_started' }).flatMap(
-      (name) => named(name) ?? [],
-    );
+    const found = namesOfDependency(spec.Labels, { service }).flatMap((name) => named(name) ?? []);
     // Once the own service is removed, the name means the other one, which autoscaling would then send requests to.
     const meant = service === serviceOption(spec.Labels, 'autoscale.source') ? found : found.slice(0, 1);
     if (meant.some((one) => !isOwn(view, caller, one)))

@@ -1,6 +1,8 @@
 /** The stored kinds that belong to the whole cluster: its own object, its nodes and its users. */
+
 import { hiddenToken, type StoredUser } from '../../../proto/objects/access.ts';
 import type { Cluster, ClusterNode } from '../../../proto/objects/objects.ts';
+import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import { redactedDriver } from '../services/redaction.ts';
 import { valueDifferences } from '../services/spec-diff.ts';
 import { type Attributes, by, changed, isSame, type StoredKind, some, specDifferences } from './kind.ts';
@@ -55,6 +57,8 @@ export const node: StoredKind<ClusterNode> = {
     state: by(['Status'], ({ Status }) => [Status.State]),
     /** Networks on which the node has an address of its own. */
     network: by(['Attachments'], ({ Attachments }) => (Attachments ?? []).map(({ NetworkID }) => NetworkID)),
+    servesRoutes: by(['Spec'], ({ Spec }) => some(Spec.Labels[servesRoutesLabel])),
+    hasRouteStatus: by(['RouteServer'], ({ RouteServer }) => (RouteServer ? ['true'] : [])),
     /** The names of the volumes on its engine. */
     volume: by(['Volumes'], ({ Volumes }) => (Volumes ?? []).map(({ Name }) => Name)),
   },

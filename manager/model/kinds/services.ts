@@ -4,8 +4,9 @@ import { storedReferenceOf } from '../../../proto/images/cluster-images.ts';
 import { hasPortAddresses } from '../../../proto/networks/port-addresses.ts';
 import { isIngressPort, needsIngress, portKey } from '../../../proto/networks/published-ports.ts';
 import type { Service, ServiceMode, ServiceRevision, Task } from '../../../proto/objects/objects.ts';
-import { dependencyNames } from '../../../proto/options/service-options.ts';
+import { certificateSecretNames, dependencyNames } from '../../../proto/options/service-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import { hasRoutes, routesOf } from '../../../proto/routes/route.ts';
 import {
   auditedDifferences,
   markingDifferences,
@@ -46,10 +47,15 @@ export const service: StoredKind<Service> = {
       ),
     ),
     /**
-     * `true` for those that publish ports in ingress mode or on an address. A node has the rule that guards 127.0.0.1 only
-     * while it has a network.
+     * `true` for those that have routes, or publish ports in ingress mode or on an address. A node has the rule that guards
+     * 127.0.0.1 only while it has a network.
      */
     ingress: by(['Spec'], ({ Spec }) => (needsIngress(Spec) || hasPortAddresses(Spec) ? ['true'] : [])),
+    /** `true` for those that have routes. */
+    routes: by(['Spec'], ({ Spec }) => (hasRoutes(Spec) ? ['true'] : [])),
+    routeHost: by(['Spec'], ({ Spec }) => unique(routesOf(Spec.Labels).map(({ host }) => host))),
+    /** The names of secrets that it may take certificates from. */
+    certificateSecret: by(['Spec'], ({ Spec }) => unique(certificateSecretNames(Spec.Labels))),
     /** The names of services that it may depend on; see dependencies.ts. */
     dependency: by(['Spec'], ({ Spec }) => dependencyNames(Spec.Labels)),
     /** The volumes that it mounts; see volumeKey. */

@@ -47,7 +47,7 @@ export interface Attachment {
  */
 export function clusterAttachments(
   view: NetworkLookup,
-  spec: Pick<ServiceSpec, 'TaskTemplate' | 'EndpointSpec'>,
+  spec: Pick<ServiceSpec, 'TaskTemplate' | 'EndpointSpec' | 'Labels'>,
 ): Attachment[] {
   const found = new Map<NetworkId, Attachment>();
   const ingress = needsIngress(spec) ? ingressNetwork(view) : undefined;

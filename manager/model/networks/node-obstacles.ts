@@ -2,7 +2,7 @@
 
 import { whyUnpublished } from '../../../proto/networks/node-problems.ts';
 import { addressedPorts } from '../../../proto/networks/port-addresses.ts';
-import { isIngressPort, needsIngress, portKey } from '../../../proto/networks/published-ports.ts';
+import { hasIngressPorts, isIngressPort, portKey } from '../../../proto/networks/published-ports.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import type { View } from '../view.ts';
@@ -12,7 +12,7 @@ import type { View } from '../view.ts';
  * already does not count, so that a service that is in use, perhaps by name, still gets replacements for its tasks.
  */
 export function whyNewPortFails(view: View, service: Service): string | undefined {
-  if (!needsIngress(service.Spec)) return undefined;
+  if (!hasIngressPorts(service.Spec)) return undefined;
   const ingress = view.find('network', 'ingress', 'true').map(({ ID }) => ID);
   const nodes = view.list('node');
   const failing = addressedPorts(service)

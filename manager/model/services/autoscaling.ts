@@ -76,7 +76,7 @@ export function measuredService(
   { source }: AutoscaleOptions,
 ): Service | undefined {
   if (source === undefined) return service;
-  const names = namesOfDependency(service.Spec.Labels, { service: source, condition: 'service_started' });
+  const names = namesOfDependency(service.Spec.Labels, { service: source });
   return names.map((name) => view.find('service', 'name', name)[0]).find((found) => found !== undefined);
 }
 

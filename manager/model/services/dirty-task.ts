@@ -10,6 +10,7 @@
 
 import { fullImageName } from '../../../proto/images/references.ts';
 import { portAddressesLabel } from '../../../proto/networks/port-addresses.ts';
+import { needsIngress } from '../../../proto/networks/published-ports.ts';
 import type { RevisionId } from '../../../proto/objects/ids.ts';
 import type { ContainerSpec, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { canonicalServiceSpec, sameValue } from '../../../proto/objects/spec-normalization.ts';
@@ -82,6 +83,10 @@ function partsOf(spec: ServiceSpec): { endpoint: unknown; container: unknown; pl
   const { Placement, ContainerSpec, ...rest } = (TaskTemplate ?? {}) as Partial<ServiceSpec['TaskTemplate']>;
   const { PullOptions: _credentials, ...container } = (ContainerSpec ?? {}) as Partial<ContainerSpec>;
   const privileges = privilegesOf(spec.Labels ?? {});
-  const endpoint = { EndpointSpec, addresses: spec.Labels?.[portAddressesLabel] };
+  const endpoint = {
+    EndpointSpec,
+    addresses: spec.Labels?.[portAddressesLabel],
+    isOnIngress: needsIngress(spec),
+  };
   return { endpoint, container: { ...rest, container, privileges }, placement: Placement };
 }

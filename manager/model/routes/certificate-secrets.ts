@@ -1,0 +1,17 @@
+/** The secrets that a service names for its own certificates (`shoal.route.certificate`). */
+import { type Labels, type Secret, stackLabel } from '../../../proto/objects/objects.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
+import type { View } from '../view.ts';
+
+/** The secret of each name: that of the service's stack, as a compose file calls it, or else any. */
+export function certificateSecrets(
+  view: Pick<View, 'find'>,
+  labels: Labels,
+): { readonly name: string; readonly secret: Secret | undefined }[] {
+  const stack = labels[stackLabel];
+  const named = (name: string) => view.find('secret', 'name', name)[0];
+  return serviceOption(labels, 'route.certificate').map((name) => ({
+    name,
+    secret: (stack ? named(`${stack}_${name}`) : undefined) ?? named(name),
+  }));
+}

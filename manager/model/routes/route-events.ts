@@ -1,0 +1,33 @@
+/** Which changes of the store concern routes. */
+import { dataPlaneOf } from '../../../proto/networks/data-plane.ts';
+import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
+import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
+import { optionLabel } from '../../../proto/options/service-options.ts';
+import { hasRoutes } from '../../../proto/routes/route.ts';
+import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
+import type { StoreEvent } from '../store-event.ts';
+
+/** Whether a service got or lost routes, or names other secrets for their certificates. */
+export function changesRoutes(event: StoreEvent): event is Extract<StoreEvent, { kind: 'service' }> {
+  if (event.kind !== 'service') return false;
+  if (event.op !== 'update' || !event.previous) return hasRoutes(event.object.Spec);
+  const labelsOf = ({ Spec }: Service) =>
+    [optionLabel('route'), optionLabel('route.certificate')].map((label) => Spec.Labels[label]);
+  const before = labelsOf(event.previous);
+  return labelsOf(event.object).some((value, at) => value !== before[at]);
+}
+
+/** Whether other nodes may be the ones that serve routes now. */
+export function changesRouteServers(event: StoreEvent): boolean {
+  if (event.kind !== 'node') return false;
+  const { object, previous } = event;
+  if (event.op !== 'update' || !previous) return object.Spec.Labels[servesRoutesLabel] === 'true';
+  if (object.Spec === previous.Spec && object.Description === previous.Description) return false;
+  const factsOf = (node: ClusterNode) =>
+    [
+      node.Spec.Labels[servesRoutesLabel],
+      dataPlaneOf(node).kind,
+      hasCapability(node.Description.Engine.Labels, 'routes'),
+    ].join();
+  return factsOf(object) !== factsOf(previous);
+}

@@ -1,0 +1,122 @@
+/**
+ * Finds a user's certificates in secrets. In: secrets with PEM blocks in any order, such as one with a chain and one with
+ * its key. Out: each certificate with its chain and key, or why there is none. Messages repeat nothing of a key.
+ */
+
+import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
+import type { Secret, ServiceSpec } from '../../proto/objects/objects.ts';
+import { routesOf } from '../../proto/routes/route.ts';
+import type { CertificateFacts } from '../model/kinds/certificates.ts';
+import { certificateSecrets } from '../model/routes/certificate-secrets.ts';
+import type { View } from '../model/view.ts';
+
+export interface OwnCertificate {
+  /** SHA-256 of the leaf, in hex. */
+  readonly fingerprint: string;
+  readonly facts: CertificateFacts;
+  /** The chain and the key, written anew, so that nothing else in the secret reaches the nodes. */
+  readonly pem: string;
+  /** Its host names, for messages. */
+  readonly names: string;
+  covers(host: string): boolean;
+}
+
+export interface FoundCertificates {
+  readonly pairs: readonly OwnCertificate[];
+  /** Why there are none, as a sentence about the secrets without its subject. */
+  readonly fault?: string;
+}
+
+const pemBlock = /-----BEGIN ([A-Z0-9 ]+)-----.*?-----END \1-----/gs;
+/** Longer chains are not sent by any authority. */
+const longestChain = 10;
+
+/** By the first secret and the ids of all. A wildcard certificate is looked at for each of its hosts, and data never changes. */
+const known = new WeakMap<Secret, Map<string, FoundCertificates>>();
+
+export function certificatesIn(secrets: readonly Secret[]): FoundCertificates {
+  const [first] = secrets;
+  if (first === undefined) return { pairs: [] };
+  const byIds = known.get(first) ?? new Map<string, FoundCertificates>();
+  known.set(first, byIds);
+  const ids = secrets.map(({ ID }) => ID).join();
+  if (!byIds.has(ids)) {
+    byIds.set(
+      ids,
+      parseCertificates(secrets.map(({ Spec }) => Buffer.from(Spec.Data ?? '', 'base64')).join('\n')),
+    );
+  }
+  return byIds.get(ids)!;
+}
+
+export function parseCertificates(text: string): FoundCertificates {
+  const certificates: X509Certificate[] = [];
+  const keys: KeyObject[] = [];
+  const refuse = (fault: string) => ({ pairs: [], fault });
+  for (const [block, type = ''] of text.matchAll(pemBlock)) {
+    const isKey = type.endsWith('PRIVATE KEY');
+    if (isKey && /ENCRYPTED/.test(block))
+      return refuse('the private key has a passphrase: remove it with "openssl pkey -in KEY -out NEW-KEY"');
+    try {
+      if (isKey) keys.push(createPrivateKey(block));
+      else if (type === 'CERTIFICATE') certificates.push(new X509Certificate(block));
+    } catch {
+      return refuse(`a ${isKey ? 'private key' : 'certificate'} is damaged`);
+    }
+  }
+  if (certificates.length === 0) return refuse('there is no certificate in PEM format');
+  if (keys.length === 0)
+    return refuse('there is no private key in PEM format: add it to the secret, or name its secret too');
+  const pairs = certificates.flatMap((leaf) => {
+    const key = keys.find((one) => leaf.checkPrivateKey(one));
+    return key ? [pairOf(leaf, key, certificates)] : [];
+  });
+  return pairs.length > 0 ? { pairs } : refuse('the private key belongs to another certificate');
+}
+
+function pairOf(leaf: X509Certificate, key: KeyObject, all: readonly X509Certificate[]): OwnCertificate {
+  const chain = [leaf];
+  while (chain.length < longestChain) {
+    const isNew = (one: X509Certificate) => chain.every(({ raw }) => !raw.equals(one.raw));
+    const issuer = all.find((one) => isNew(one) && chain.at(-1)!.checkIssued(one));
+    if (issuer === undefined) break;
+    chain.push(issuer);
+  }
+  return {
+    fingerprint: leaf.fingerprint256.replaceAll(':', '').toLowerCase(),
+    facts: factsOf(leaf),
+    pem: chain.map(String).join('') + key.export({ type: 'pkcs8', format: 'pem' }),
+    names: leaf.subjectAltName?.replaceAll('DNS:', '') ?? 'no host name',
+    // Browsers ignore the subject's name.
+    covers: (host) => leaf.checkHost(host, { subject: 'never', partialWildcards: false }) !== undefined,
+  };
+}
+
+function factsOf({ issuer = '', validFrom, validTo }: X509Certificate): CertificateFacts {
+  return {
+    Issuer: /^(?:O|CN)=(.*)$/m.exec(issuer)?.[1] ?? '',
+    NotBefore: new Date(validFrom).toISOString(),
+    NotAfter: new Date(validTo).toISOString(),
+  };
+}
+
+/** The secrets that a service names, and why they give no certificate for any of its routes. */
+export function ownCertificatesOf(
+  view: Pick<View, 'find'>,
+  { Labels }: Pick<ServiceSpec, 'Labels'>,
+): { readonly secrets: readonly Secret[]; readonly fault: string | undefined } {
+  const named = certificateSecrets(view, Labels);
+  const missing = named.find(({ secret }) => secret === undefined);
+  if (missing)
+    return { secrets: [], fault: `secret ${missing.name} not found: create it with "shoal secret create"` };
+  const secrets = named.map(({ secret }) => secret!);
+  const { pairs, fault } = certificatesIn(secrets);
+  const where = `${secrets.length > 1 ? 'secrets' : 'secret'} ${secrets.map(({ Spec }) => Spec.Name).join(', ')}`;
+  if (fault || pairs.length === 0) return { secrets, fault: fault && `in ${where}, ${fault}` };
+  const hosts = routesOf(Labels).map(({ host }) => host);
+  if (pairs.some(({ covers }) => hosts.some(covers))) return { secrets, fault: undefined };
+  return {
+    secrets,
+    fault: `the certificate in ${where} is for ${pairs[0]!.names.slice(0, 200)}, not for ${hosts[0]}`,
+  };
+}

@@ -1,0 +1,84 @@
+/** What the nodes that serve routes are sent. In: the store's view. Out: that state, and the update that leads to it. */
+import type { RoutesUpdate } from '../../proto/generated/shoal/v1/RoutesUpdate.ts';
+import { sameValue } from '../../proto/objects/spec-normalization.ts';
+import { trustedProxiesOf } from '../../proto/routes/settings.ts';
+import type { HostCertificate } from '../model/kinds/certificates.ts';
+import { changesRouteServers, changesRoutes } from '../model/routes/route-events.ts';
+import type { StoreEvent } from '../model/store-event.ts';
+import type { View } from '../model/view.ts';
+import { certificatesIn } from './own-certificates.ts';
+
+interface ServedCertificate {
+  readonly id: string;
+  readonly pem: string;
+  readonly hosts: string[];
+}
+
+export interface ServedState {
+  readonly serves: boolean;
+  readonly certificates: ReadonlyMap<string, ServedCertificate>;
+  readonly challenges: { readonly token: string; readonly key_authorization: string }[];
+  readonly trusted_proxies: string[];
+}
+
+export const servesNothing: ServedState = {
+  serves: false,
+  certificates: new Map(),
+  challenges: [],
+  trusted_proxies: [],
+};
+
+export function servedStateOf(view: View): ServedState {
+  const records = view
+    .list('certificate')
+    .filter(({ ID }) => view.find('service', 'routeHost', ID).length > 0);
+  const certificates = new Map<string, ServedCertificate>();
+  for (const record of records) {
+    const found = certificateOf(view, record);
+    if (found === undefined) continue;
+    if (!certificates.has(found.id)) certificates.set(found.id, { ...found, hosts: [] });
+    certificates.get(found.id)!.hosts.push(record.ID);
+  }
+  return {
+    serves: true,
+    certificates,
+    challenges: records.flatMap(({ Order }) =>
+      Order?.Challenge
+        ? [{ token: Order.Challenge.Token, key_authorization: Order.Challenge.KeyAuthorization }]
+        : [],
+    ),
+    trusted_proxies: trustedProxiesOf(view.cluster()?.Spec.Labels ?? {}),
+  };
+}
+
+/** An expired certificate is served too: without one, the host would fall back to plain HTTP. */
+function certificateOf(view: View, { ID, Own, Issued, Private }: HostCertificate) {
+  const secrets = Own?.SecretIDs.flatMap((id) => view.get('secret', id) ?? []) ?? [];
+  const own = certificatesIn(secrets).pairs.find(({ fingerprint }) => fingerprint === Own?.Fingerprint);
+  // No host name has two dots in a row.
+  if (own) return { id: `own..${own.fingerprint}`, pem: own.pem };
+  return Issued && Private.Key
+    ? { id: ID, pem: `${Issued.Chain.trim()}\n${Private.Key.trim()}\n` }
+    : undefined;
+}
+
+/** Undefined when the node has `state` already. */
+export function updateFor(sent: ServedState | undefined, state: ServedState): RoutesUpdate | undefined {
+  if (sent === state) return undefined;
+  const { certificates: _sent, ...before } = sent ?? servesNothing;
+  const { certificates: all, ...rest } = state;
+  const certificates = [...all.values()].filter((one) => !sameValue(one, sent?.certificates.get(one.id)));
+  const removed_certificates = [...(sent?.certificates.keys() ?? [])].filter((id) => !all.has(id));
+  if (sent && certificates.length + removed_certificates.length === 0 && sameValue(before, rest))
+    return undefined;
+  return { ...rest, complete: sent === undefined, certificates, removed_certificates };
+}
+
+export function changesServedState(event: StoreEvent): boolean {
+  return (
+    event.kind === 'certificate' ||
+    event.kind === 'cluster' ||
+    changesRoutes(event) ||
+    changesRouteServers(event)
+  );
+}

@@ -1,0 +1,64 @@
+/** Keeps `RouteServer` of each node: what it reported last, for as long as it is to serve routes. Pure. */
+import type { RoutesReport } from '../../proto/generated/shoal/v1/RoutesReport.ts';
+import type { NodeId } from '../../proto/objects/ids.ts';
+import type { RouteServerStatus } from '../../proto/objects/node.ts';
+import type { ClusterNode } from '../../proto/objects/objects.ts';
+import { sameValue } from '../../proto/objects/spec-normalization.ts';
+import type { Change } from '../model/change.ts';
+import type { Reconciler } from '../model/reconciler-interface.ts';
+import { changesRouteServers, changesRoutes } from '../model/routes/route-events.ts';
+import { isRouteServer } from '../model/routes/route-servers.ts';
+import type { View } from '../model/view.ts';
+
+/** Limits of what is stored for a node, whatever it sends. */
+const maxProblems = 20;
+const maxCharacters = 500;
+
+function isToServe(view: View, node: ClusterNode): boolean {
+  return isRouteServer(view, node) && view.find('service', 'routes', 'true').length > 0;
+}
+
+/** The change that stores a report; undefined when it says nothing new. */
+export function serverStatusChange(
+  view: View,
+  id: NodeId,
+  report: RoutesReport,
+  now: number,
+): Change | undefined {
+  const node = view.get('node', id);
+  if (node === undefined || !report.is_known || !isToServe(view, node)) return undefined;
+  const Problems = (report.problems ?? []).slice(0, maxProblems).map(({ message = '', remedy, host }) => {
+    const Message = message.slice(0, maxCharacters);
+    const Host = host?.slice(0, maxCharacters) || undefined;
+    const stored = node.RouteServer?.Problems.find((one) => one.Message === Message && one.Host === Host);
+    return {
+      Message,
+      ...(remedy ? { Remedy: remedy.slice(0, maxCharacters) } : {}),
+      ...(Host ? { Host } : {}),
+      Since: stored?.Since ?? new Date(now).toISOString(),
+    };
+  });
+  const RouteServer: RouteServerStatus = { IsServing: report.is_serving === true, Problems };
+  return sameValue(RouteServer, node.RouteServer)
+    ? undefined
+    : { op: 'merge', kind: 'node', id, fields: { RouteServer } };
+}
+
+const allNodes = ['nodes'];
+const hasStatus = (view: View) => view.find('node', 'hasRouteStatus', 'true');
+
+/** Removes the status of nodes that are no longer to serve routes. */
+export const routeStatusExpiry: Reconciler = {
+  name: 'route-status',
+  keysFor(event, view) {
+    const isReport = event.kind === 'node' && event.object.RouteServer !== event.previous?.RouteServer;
+    const matters = isReport || changesRoutes(event) || changesRouteServers(event);
+    return matters ? this.allKeys(view) : [];
+  },
+  allKeys: (view) => (hasStatus(view).length > 0 ? allNodes : []),
+  reconcile: (view) => ({
+    changes: hasStatus(view)
+      .filter((node) => !isToServe(view, node))
+      .map(({ RouteServer: _status, ...object }) => ({ op: 'update', kind: 'node', object })),
+  }),
+};

@@ -1,0 +1,101 @@
+/**
+ * Routes: the host names and paths under which a service answers HTTP requests. Pure. In: the value of the label
+ * `shoal.route`. Out: routes in their normal form, which has no character that means something to HAProxy.
+ */
+import type { Labels } from '../objects/objects.ts';
+
+export const routeLabel = 'shoal.route';
+
+export interface Route {
+  /** In lower case and ASCII, without a final dot. */
+  readonly host: string;
+  /** `/api`, or empty for the whole host. It matches `/api` and `/api/…`, and is passed on unchanged. */
+  readonly path: string;
+  /** On which the tasks answer HTTP. */
+  readonly port: number;
+}
+
+/** Why a text is no route, as a sentence about it without its subject. */
+export interface RouteFault {
+  readonly fault: string;
+}
+
+const longestHost = 253;
+const longestPath = 200;
+const hostPart = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
+const pathSegment = /^(?!\.{1,2}$)[\w.~@+-]+$/;
+
+/** `shop.example.com/api`: what only one service may have. */
+export function routeName({ host, path }: Pick<Route, 'host' | 'path'>): string {
+  return host + path;
+}
+
+export function formatRoutes(routes: readonly Route[]): string {
+  return routes.map((route) => `${routeName(route)}=${route.port}`).join(',');
+}
+
+/** The entries of a label's value. Line breaks separate them too, for long lists in YAML. */
+export function routeTexts(value: string): string[] {
+  return value
+    .split(/[,\n]/)
+    .map((text) => text.trim())
+    .filter((text) => text !== '');
+}
+
+/** The valid routes of a service. An invalid entry doesn't affect the others. */
+export function routesOf(labels: Labels): Route[] {
+  const value = labels[routeLabel];
+  if (value === undefined) return [];
+  return routeTexts(value)
+    .map(parseRoute)
+    .filter((route) => 'host' in route);
+}
+
+export function hasRoutes({ Labels }: { readonly Labels?: Labels }): boolean {
+  return Labels?.[routeLabel] !== undefined;
+}
+
+/** Reads `HOST[/PATH]=PORT`. */
+export function parseRoute(text: string): Route | RouteFault {
+  const [name = '', portText, ...more] = text.split('=');
+  const parsed = parseRouteName(name);
+  if ('fault' in parsed) return parsed;
+  if (portText === undefined)
+    return { fault: `lacks the port on which the tasks answer, as in ${name}=3000` };
+  const port = /^\d{1,5}$/.test(portText) && more.length === 0 ? Number(portText) : 0;
+  return port >= 1 && port <= 65_535
+    ? { ...parsed, port }
+    : { fault: 'must end with a port from 1 to 65535' };
+}
+
+/** Reads `HOST[/PATH]`. */
+export function parseRouteName(text: string): Pick<Route, 'host' | 'path'> | RouteFault {
+  if (/^https?:\/\//i.test(text)) return { fault: 'must not begin with http:// or https://' };
+  const [hostText = '', ...segments] = text.replace(/\/$/, '').split('/');
+  const host = parseHostName(hostText);
+  if (typeof host !== 'string') return host;
+  const path = segments.map((segment) => `/${segment}`).join('');
+  if (!segments.every((segment) => pathSegment.test(segment)) || path.length > longestPath) {
+    return {
+      fault: `has an invalid path: it is a prefix of at most ${longestPath} letters, digits and the characters / . _ ~ @ + -`,
+    };
+  }
+  return { host, path };
+}
+
+/** The normal form of a host name. International names become Punycode. */
+export function parseHostName(text: string): string | RouteFault {
+  if (text.includes('*')) return { fault: 'has a wildcard: list each host name' };
+  if (/^[^:]+:\d+$/.test(text))
+    return {
+      fault:
+        'has a port in its host name: routes answer on 80 and 443, and the port of the tasks follows "="',
+    };
+  // URL would also accept and remove user names, escapes and white space.
+  const isName = /^[\p{L}\p{M}\p{N}.-]+$/u.test(text) && URL.canParse(`http://${text}`);
+  const host = isName ? new URL(`http://${text}`).hostname.replace(/\.$/, '') : '';
+  if (/^[\d.]+$/.test(host) || text.startsWith('['))
+    return { fault: 'has an IP address in place of a host name' };
+  const isValid = host.length <= longestHost && host.split('.').every((part) => hostPart.test(part));
+  return isValid ? host : { fault: 'has an invalid host name: use letters, digits, hyphens and dots' };
+}

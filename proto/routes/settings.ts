@@ -1,0 +1,89 @@
+/** The cluster's settings for routes and their certificates: labels of its spec, set by `shoal swarm update`. Pure. */
+import type { Labels } from '../objects/objects.ts';
+import { ShoalError } from '../runtime/errors.ts';
+import { formatSubnet, parseAddress, parseSubnet } from '../syntax/ip-address.ts';
+
+export const httpPort = 80;
+export const httpsPort = 443;
+/** Answered with 200 for any host name, over HTTP too, so that a load balancer can check a node. */
+export const healthPath = '/.well-known/shoal/health';
+
+/** A label of nodes. While any node has the value `true`, only those serve routes. With `false`, a node never does. */
+export const servesRoutesLabel = 'shoal.routes';
+
+export const acmeEmailLabel = 'shoal.acme.email';
+/** The URL of the authority's ACME directory. */
+export const acmeDirectoryLabel = 'shoal.acme.directory';
+/** The directory of the authority whose terms the user has accepted, so that another one needs a new agreement. */
+export const acmeAgreedLabel = 'shoal.acme.agreed';
+/** The certificates (PEM) with which the directory's HTTPS is verified, in place of the usual ones. */
+export const acmeCaLabel = 'shoal.acme.ca';
+/** The addresses and subnets whose forwarding headers are kept, separated by commas. */
+export const trustedProxiesLabel = 'shoal.routes.trusted-proxies';
+
+export const defaultAcmeDirectory = 'https://acme-v02.api.letsencrypt.org/directory';
+
+export interface AcmeSettings {
+  readonly directory: string;
+  readonly email: string | undefined;
+  readonly ca: string | undefined;
+}
+
+export function acmeDirectoryOf(labels: Labels): string {
+  return labels[acmeDirectoryLabel] ?? defaultAcmeDirectory;
+}
+
+/** Undefined until the user has accepted the terms of the present authority. It must not be contacted before. */
+export function agreedAcmeSettings(labels: Labels): AcmeSettings | undefined {
+  const directory = acmeDirectoryOf(labels);
+  if (labels[acmeAgreedLabel] !== directory) return undefined;
+  return { directory, email: labels[acmeEmailLabel], ca: labels[acmeCaLabel] };
+}
+
+const privateName =
+  /^[^.]+$|\.(corp|example|home|home\.arpa|internal|invalid|lan|local|localdomain|localhost|test)$/;
+
+/** Whether the authority can't issue a certificate for the name. An authority of the user's own may issue any. */
+export function isPrivateName({ directory }: AcmeSettings, host: string): boolean {
+  return privateName.test(host) && /^https:\/\/[^/]*\.letsencrypt\.org\//.test(directory);
+}
+
+/** In CIDR form. */
+export function trustedProxiesOf(labels: Labels): string[] {
+  return proxyTexts(labels).flatMap((text) => parseProxy(text) ?? []);
+}
+
+function proxyTexts(labels: Labels): string[] {
+  return labels[trustedProxiesLabel]?.split(',').map((text) => text.trim()) ?? [];
+}
+
+function parseProxy(text: string): string | undefined {
+  const address = parseAddress(text);
+  const subnet = parseSubnet(address ? `${text}/${address.family === 4 ? 32 : 128}` : text);
+  return subnet && formatSubnet(subnet);
+}
+
+/** Throws 'invalid-argument' for invalid values of these settings. */
+export function checkRouteSettings(labels: Labels): void {
+  const check = (label: string, isValid: (value: string) => boolean, wanted: string): void => {
+    const value = labels[label];
+    if (value === undefined || isValid(value)) return;
+    // A wrong file may be a private key.
+    const found = label === acmeCaLabel ? '' : `, not ${JSON.stringify(value)}`;
+    throw new ShoalError('invalid-argument', `Spec.Labels: ${label} must be ${wanted}${found}`);
+  };
+  const isUrl = (value: string) => /^https:\/\/[^\s/@]+(\/\S*)?$/.test(value) && URL.canParse(value);
+  check(acmeEmailLabel, (value) => /^[^\s@,]+@[^\s@,]+\.[^\s@,]+$/.test(value), 'an email address');
+  check(acmeDirectoryLabel, isUrl, 'the https:// URL of an ACME directory');
+  check(acmeAgreedLabel, isUrl, 'the https:// URL of an ACME directory');
+  check(
+    acmeCaLabel,
+    (value) => value.includes('-----BEGIN CERTIFICATE-----') && !value.includes('PRIVATE KEY'),
+    'certificates in PEM format, without a private key',
+  );
+  check(
+    trustedProxiesLabel,
+    () => proxyTexts(labels).every(parseProxy),
+    'IP addresses or subnets, separated by commas',
+  );
+}
