@@ -21,6 +21,13 @@ import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import type { Context } from '../client/command-context.ts';
 import { askSecret } from '../client/secret-prompt.ts';
 import { addBackupFlags, type BackupFlags, backupKeysNote, backupLabelsOf } from '../flags/backup-flags.ts';
+import {
+  addRouteSettingFlags,
+  agreementNote,
+  type RouteSettingFlags,
+  readRouteSettings,
+  requireRoutes,
+} from '../flags/route-flags.ts';
 import { parseBoolean, parseChoice, parseCount, parseDuration } from '../flags/value-parsers.ts';
 import { print, printNote } from '../output/output.ts';
 import { refuseFlags, UsageError } from '../usage-error.ts';
@@ -39,7 +46,7 @@ export function addSwarmCommands(program: Command, context: Context): void {
   addCa(swarm, context);
 }
 
-interface InitFlags {
+interface InitFlags extends RouteSettingFlags {
   advertiseAddr?: string;
   listenAddr?: string;
   availability: string;
@@ -81,7 +88,14 @@ function addInit(swarm: Command, context: Context): void {
 
 async function init(context: Context, flags: InitFlags): Promise<void> {
   const client = context.client();
+  const routeSettings = readRouteSettings(flags);
+  if (routeSettings) await requireRoutes(client);
   const nodeId = await client.post<string>('/swarm/init', initBody(flags));
+  if (routeSettings)
+    await updateSwarm(context, (spec) => ({
+      ...spec,
+      Labels: { ...spec.Labels, ...routeSettings(spec.Labels) },
+    }));
   const info = await client.get<Info>('/info');
   const cluster = await client.get<Cluster>('/swarm');
   const address = managerAddress(info, flags.advertiseAddr);
@@ -90,12 +104,13 @@ async function init(context: Context, flags: InitFlags): Promise<void> {
   print(
     "To add a manager to this swarm, run 'shoal swarm join-token manager' and follow the instructions.\n",
   );
+  if (routeSettings) print(agreementNote(flags, cluster.Spec.Labels));
   if (flags.autolock) await printUnlockKey(context);
 }
 
 /** Adds the options that init and update share. */
 function settingOptions(command: Command): Command {
-  return command
+  return addRouteSettingFlags(command)
     .option('--task-history-limit <count>', 'task history retention limit (default 5)')
     .option('--cert-expiry <duration>', 'validity period for node certificates (default 2160h)')
     .option(
@@ -303,58 +318,62 @@ function addUpdate(swarm: Command, context: Context): void {
     )
     .option('--dry-run', 'show what the cleanup policy would remove on each node, and change nothing');
   addBackupFlags(command);
-  settingOptions(command).action(
-    async (
-      flags: Omit<InitFlags, 'autolock'> &
-        BackupFlags & {
-          autolock?: string | boolean;
-          allowPrivileges?: string;
-          returnWithin?: string;
-          maxReplicas?: string;
-          restartGrace?: string;
-          cleanupAfter?: string;
-          cleanupMinFree?: string;
-          dryRun?: true;
-        },
-    ) => {
-      if (Object.keys(flags).length === 0) return command.outputHelp();
-      if (flags.dryRun) return printCleanupPlans(context, flags);
-      const autolock = flags.autolock === undefined ? undefined : readAutolock(String(flags.autolock));
-      const {
-        autolock: _asked,
-        allowPrivileges,
-        returnWithin,
-        maxReplicas,
-        restartGrace,
-        cleanupAfter,
-        cleanupMinFree,
-        ...settings
-      } = flags;
-      const labels = {
-        ...(allowPrivileges !== undefined && { [allowLabel]: allowPrivileges }),
-        ...(returnWithin !== undefined && { [returnWithinLabel]: returnWithin }),
-        ...(maxReplicas !== undefined && { [maxReplicasLabel]: maxReplicas }),
-        ...(restartGrace !== undefined && { [restartGraceLabel]: restartGrace }),
-        ...(cleanupAfter !== undefined && { [cleanupAfterLabel]: cleanupAfter }),
-        ...(cleanupMinFree !== undefined && { [cleanupMinFreeLabel]: cleanupMinFree }),
-        ...backupLabelsOf(flags),
-      };
-      const changes = specOf(settings);
-      await updateSwarm(context, (spec) => ({
-        ...spec,
-        ...(Object.keys(labels).length > 0 && { Labels: { ...spec.Labels, ...labels } }),
-        Orchestration: { ...spec.Orchestration, ...changes.Orchestration },
-        CAConfig: { ...spec.CAConfig, ...changes.CAConfig },
-        Dispatcher: { ...spec.Dispatcher, ...changes.Dispatcher },
-        Raft: { ...spec.Raft, ...changes.Raft },
-        ...(autolock === undefined ? {} : { EncryptionConfig: { AutoLockManagers: autolock } }),
-      }));
-      print('Swarm updated.');
-      if (flags.backupTarget || flags.backupSecret) print(backupKeysNote);
-      if (autolock) await printUnlockKey(context);
-    },
+  settingOptions(command).action((flags: UpdateFlags) =>
+    Object.keys(flags).length === 0 ? command.outputHelp() : update(context, flags),
   );
   refuseFlags(command, ['--external-ca <specification>']);
+}
+
+interface UpdateFlags extends Omit<InitFlags, 'autolock'>, BackupFlags {
+  autolock?: string | boolean;
+  allowPrivileges?: string;
+  returnWithin?: string;
+  maxReplicas?: string;
+  restartGrace?: string;
+  cleanupAfter?: string;
+  cleanupMinFree?: string;
+  dryRun?: true;
+}
+
+async function update(context: Context, flags: UpdateFlags): Promise<void> {
+  if (flags.dryRun) return printCleanupPlans(context, flags);
+  const autolock = flags.autolock === undefined ? undefined : readAutolock(String(flags.autolock));
+  const {
+    autolock: _asked,
+    allowPrivileges,
+    returnWithin,
+    maxReplicas,
+    restartGrace,
+    cleanupAfter,
+    cleanupMinFree,
+    ...settings
+  } = flags;
+  const labels = {
+    ...(allowPrivileges !== undefined && { [allowLabel]: allowPrivileges }),
+    ...(returnWithin !== undefined && { [returnWithinLabel]: returnWithin }),
+    ...(maxReplicas !== undefined && { [maxReplicasLabel]: maxReplicas }),
+    ...(restartGrace !== undefined && { [restartGraceLabel]: restartGrace }),
+    ...(cleanupAfter !== undefined && { [cleanupAfterLabel]: cleanupAfter }),
+    ...(cleanupMinFree !== undefined && { [cleanupMinFreeLabel]: cleanupMinFree }),
+    ...backupLabelsOf(flags),
+  };
+  const changes = specOf(settings);
+  const routeSettings = readRouteSettings(settings);
+  if (routeSettings) await requireRoutes(context.client());
+  await updateSwarm(context, (spec) => ({
+    ...spec,
+    Labels: { ...spec.Labels, ...labels, ...routeSettings?.(spec.Labels) },
+    Orchestration: { ...spec.Orchestration, ...changes.Orchestration },
+    CAConfig: { ...spec.CAConfig, ...changes.CAConfig },
+    Dispatcher: { ...spec.Dispatcher, ...changes.Dispatcher },
+    Raft: { ...spec.Raft, ...changes.Raft },
+    ...(autolock === undefined ? {} : { EncryptionConfig: { AutoLockManagers: autolock } }),
+  }));
+  print('Swarm updated.');
+  if (routeSettings)
+    print(agreementNote(settings, (await context.client().get<Cluster>('/swarm')).Spec.Labels));
+  if (flags.backupTarget || flags.backupSecret) print(backupKeysNote);
+  if (autolock) await printUnlockKey(context);
 }
 
 function readAutolock(text: string): boolean {

@@ -2,6 +2,15 @@
 
 import type { Command } from 'commander';
 import type { Info } from '../../proto/api/docker.ts';
+import type { Labels } from '../../proto/objects/objects.ts';
+import {
+  acmeAgreedLabel,
+  acmeDirectoryLabel,
+  acmeDirectoryOf,
+  acmeEmailLabel,
+  agreedAcmeSettings,
+  trustedProxiesLabel,
+} from '../../proto/routes/settings.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import { clientApiVersion, withShoalCommands } from '../client/api-client.ts';
@@ -129,7 +138,19 @@ function infoLines(info: Info): string[] {
     ...(Swarm.Managers === undefined ? [] : [` Managers: ${Swarm.Managers}`, ` Nodes: ${Swarm.Nodes}`]),
     ...(Swarm.NodeAddr ? [` Node Address: ${Swarm.NodeAddr}`] : []),
     ...managerLines(Swarm.RemoteManagers ?? []),
+    ...routeLines(Swarm.Cluster?.Spec.Labels ?? {}),
   ];
+}
+
+function routeLines(labels: Labels): string[] {
+  const hasAcme = [acmeAgreedLabel, acmeDirectoryLabel, acmeEmailLabel].some((label) => label in labels);
+  const lines = Object.entries({
+    'ACME Directory': hasAcme ? acmeDirectoryOf(labels) : undefined,
+    'ACME Terms Accepted': hasAcme ? String(agreedAcmeSettings(labels) !== undefined) : undefined,
+    'ACME Email': labels[acmeEmailLabel],
+    'Trusted Proxies': labels[trustedProxiesLabel],
+  }).flatMap(([heading, value]) => (value === undefined ? [] : [`  ${heading}: ${value}`]));
+  return lines.length > 0 ? [' Routes:', ...lines] : [];
 }
 
 function managerLines(managers: readonly { Addr: string }[]): string[] {

@@ -71,6 +71,7 @@ function takesValue(option: Option): boolean {
 
 function valuesOf(option: Option): Completion {
   if (option.flags.endsWith('<node>')) return { kind: 'names', of: 'nodes' };
+  if (option.long === '--route-certificate') return { kind: 'names', of: 'secrets' };
   return option.argChoices ? { kind: 'words', words: option.argChoices } : none;
 }
 

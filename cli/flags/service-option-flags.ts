@@ -13,7 +13,7 @@ function labelFlag(flags: string, label: string, description: string): ScalarFla
   return { flags, description, apply: (spec, value) => withLabel(spec, label, value) };
 }
 
-function withLabel(spec: ServiceSpec, label: string, value: string): ServiceSpec {
+export function withLabel(spec: ServiceSpec, label: string, value: string): ServiceSpec {
   const { [label]: _before, ...Labels } = spec.Labels ?? {};
   return { ...spec, Labels: value === '' ? Labels : { ...Labels, [label]: value } };
 }

@@ -26,7 +26,7 @@ export interface SwarmInfo {
   readonly RemoteManagers: { NodeID: string; Addr: string }[] | null;
   readonly Nodes?: number;
   readonly Managers?: number;
-  readonly Cluster?: Pick<Cluster, 'ID' | 'TLSInfo' | 'FeatureVersion'>;
+  readonly Cluster?: Pick<Cluster, 'ID' | 'Spec' | 'TLSInfo' | 'FeatureVersion'>;
   /** Why other nodes may not reach this node at its address. */
   readonly AddressWarning?: string;
 }

@@ -63,14 +63,27 @@ function parseProxy(text: string): string | undefined {
   return subnet && formatSubnet(subnet);
 }
 
-/** Throws 'invalid-argument' for invalid values of these settings. */
-export function checkRouteSettings(labels: Labels): void {
+const settingLabels = [acmeEmailLabel, acmeDirectoryLabel, acmeAgreedLabel, acmeCaLabel, trustedProxiesLabel];
+
+/** An empty value removes a setting. Leaving it out can't remove the last label: an update without labels keeps them all. */
+export function withoutEmptyRouteSettings(labels: Labels): Labels {
+  return Object.fromEntries(
+    Object.entries(labels).filter(([label, value]) => value !== '' || !settingLabels.includes(label)),
+  );
+}
+
+/** Throws for invalid values of these settings. */
+export function checkRouteSettings(
+  labels: Labels,
+  errorOf = (fault: string, label: string) =>
+    new ShoalError('invalid-argument', `Spec.Labels: ${label} ${fault}`),
+): void {
   const check = (label: string, isValid: (value: string) => boolean, wanted: string): void => {
     const value = labels[label];
     if (value === undefined || isValid(value)) return;
     // A wrong file may be a private key.
     const found = label === acmeCaLabel ? '' : `, not ${JSON.stringify(value)}`;
-    throw new ShoalError('invalid-argument', `Spec.Labels: ${label} must be ${wanted}${found}`);
+    throw errorOf(`must be ${wanted}${found}`, label);
   };
   const isUrl = (value: string) => /^https:\/\/[^\s/@]+(\/\S*)?$/.test(value) && URL.canParse(value);
   check(acmeEmailLabel, (value) => /^[^\s@,]+@[^\s@,]+\.[^\s@,]+$/.test(value), 'an email address');

@@ -8,6 +8,7 @@ import type { ApiClient } from '../../client/api-client.ts';
 import { type Context, collect } from '../../client/command-context.ts';
 import { type RegistryAccess, registryAccess } from '../../client/image-look-up.ts';
 import { readEnvFile } from '../../flags/environment.ts';
+import { addCertificateFlag, requireRoutes, routeFlag, withCertificates } from '../../flags/route-flags.ts';
 import {
   refusedFlags,
   scalarFlags,
@@ -36,7 +37,7 @@ import {
 
 export type ServiceFlags = Record<string, unknown> & WaitFlags;
 
-const listFlags = [...plainListFlags, ...referenceFlags];
+const listFlags = [...plainListFlags, ...referenceFlags, routeFlag];
 
 function addSharedFlags(command: Command): Command {
   for (const flag of [...scalarFlags, ...optionFlags, ...switchFlags])
@@ -49,6 +50,7 @@ function addSharedFlags(command: Command): Command {
     .option('--cap-drop <capability>', 'drop Linux capabilities', collect)
     .option('--no-resolve-image', 'do not query the registry for the digest and platforms of the image')
     .option('--with-registry-auth', 'send registry authentication details from `docker login` to the nodes');
+  addCertificateFlag(command);
   refuseFlags(command, refusedFlags);
   return waitOptions(command);
 }
@@ -103,6 +105,10 @@ function list(flags: ServiceFlags, name: string): readonly string[] {
   return Array.isArray(value) ? (value as string[]) : [];
 }
 
+function hasRouteFlags(flags: ServiceFlags): boolean {
+  return ['route', 'route-add', 'route-certificate'].some((name) => list(flags, name).length > 0);
+}
+
 /** `shoal service create`. */
 export function addCreate(service: Command, context: Context): void {
   const command = service
@@ -121,6 +127,7 @@ export function addCreate(service: Command, context: Context): void {
   addSharedFlags(command).action(async (image: string, args: string[], flags: ServiceFlags) => {
     const given = await createSpec(image, args, flags, context.client);
     const client = context.client();
+    if (hasRouteFlags(flags)) await requireRoutes(client);
     const access = registryAccess(client, flags.withRegistryAuth === true, [image], printNote);
     const spec = await withResolvedImage(given, flags, access);
     const answer = await client.post<CreateAnswer>('/services/create', spec, {}, access.headersOf(image));
@@ -187,7 +194,7 @@ export async function createSpec(
     const values = list(flags, flag.name);
     if (values.length > 0) spec = await flag.add(spec, values, client);
   }
-  return spec;
+  return withCertificates(undefined, spec, list(flags, 'route-certificate'));
 }
 
 /** `shoal service update`. */
@@ -208,6 +215,7 @@ export function addUpdate(service: Command, context: Context): void {
   }
   addSharedFlags(command).action(async (name: string, flags: ServiceFlags) => {
     if (flags.rollback) requireAlone(command, flags);
+    if (hasRouteFlags(flags)) await requireRoutes(context.client());
     const images = typeof flags.image === 'string' ? [flags.image] : [];
     const access = registryAccess(context.client(), flags.withRegistryAuth === true, images, printNote);
     const changed = await changeService(context, name, {
@@ -259,5 +267,5 @@ export async function updateSpec(
     const added = list(flags, `${flag.name}-add`);
     if (added.length > 0) spec = await flag.add(spec, added, client);
   }
-  return spec;
+  return withCertificates(before, spec, list(flags, 'route-certificate'));
 }

@@ -10,6 +10,7 @@ import {
 import { checkClusterSettings } from '../../../proto/options/cluster-settings.ts';
 import { allowLabel, readGrants } from '../../../proto/options/privilege-grants.ts';
 import { lockedMessage } from '../../../proto/pki/credentials.ts';
+import { withoutEmptyRouteSettings } from '../../../proto/routes/settings.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Random } from '../../../proto/runtime/runtime.ts';
 import { readReturnWithinMs } from '../../ca/re-enrolment.ts';
@@ -210,10 +211,11 @@ function withLockKey(
 
 /** Merges as Docker does: a field that is missing or zero keeps the cluster's value. */
 function mergedSpec(spec: SwarmSpec, change: SwarmSpecChange): SwarmSpec {
+  const Labels = change.Labels ?? {};
   const { Orchestration, Raft, Dispatcher, CAConfig, TaskDefaults, EncryptionConfig } = change;
   return {
     Name: change.Name || spec.Name,
-    Labels: isZero(change.Labels) ? spec.Labels : change.Labels!,
+    Labels: Object.keys(Labels).length === 0 ? spec.Labels : withoutEmptyRouteSettings(Labels),
     Orchestration: { ...spec.Orchestration, ...Orchestration },
     Raft: {
       ...spec.Raft,
