@@ -12,6 +12,8 @@ import type { Log } from '../proto/runtime/runtime.ts';
 import { splitHostPort } from '../proto/syntax/host-port.ts';
 import type { ManagedCluster } from './api/api-host.ts';
 import { mayReEnrol } from './caller-authorization.ts';
+import { acmeAdapter } from './certificates/acme-adapter.ts';
+import { nameResolver } from './certificates/name-resolver.ts';
 import { tcpProbe } from './dispatcher/liveness/host-probe.ts';
 import { dispatchThroughLeader } from './exec/exec-service.ts';
 import { ExecSessions } from './exec/exec-sessions.ts';
@@ -150,6 +152,7 @@ export class ManagerServer {
         isBehind: () => admission.isBehind(),
         mayLeave: (nodeId) => (created ? created.#context.copies.mayLeave(nodeId) : false),
         post: httpPost(process.env),
+        ordering: { acme: acmeAdapter(process.env, clock), resolver: nameResolver() },
         probeHost: tcpProbe(clock),
         clockReader: clockReader(() => current.identity, clock),
       });

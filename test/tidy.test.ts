@@ -143,6 +143,7 @@ const pureFiles = [
   /\/volumes\/(operations\/(cleanup-plan|move-targets)|backups\/backup-(scheduler|figures)|archive-plan|restore-plan|copy-names|intents|compose\/image-nodes)\.ts$/,
   /\/notifications\/(formats|lost-quorum|new-webhook)\.ts$/,
   /^manager\/routes\/(certificate-records|served-state|server-status)\.ts$/,
+  /^manager\/certificates\/(authority|faults|next-step)\.ts$/,
   /^manager\/api\/validation\/removal-intents\.ts$/,
   /^manager\/images\/(disk-reserve|leases)\.ts$/,
   /^proto\/images\/(cluster-images|manifest|references)\.ts$/,
@@ -268,6 +269,7 @@ describe('tidy', () => {
   it('adapters own their effects', () => {
     const owners: Record<string, RegExp> = {
       dockerode: /^test\//,
+      'acme-client': /^manager\/certificates\/acme-adapter\.ts$/,
       '@peculiar/x509': /^proto\/pki\/x509\.ts$/,
       'ipaddr.js': /^proto\/syntax\/ip-address\.ts$/,
       express: /^manager\/api\//,

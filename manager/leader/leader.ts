@@ -11,6 +11,7 @@ import type { Clock, Log, Random, Timer } from '../../proto/runtime/runtime.ts';
 import { allocate, networkReconciler } from '../allocator/allocator.ts';
 import { networkKeyRotation } from '../ca/network-keys.ts';
 import { rootRotation } from '../ca/rotation.ts';
+import { CertificateOrders, type CertificateOrdersOptions } from '../certificates/certificates.ts';
 import { Dispatcher } from '../dispatcher/dispatcher.ts';
 import { hostCheck } from '../dispatcher/liveness/host-probe.ts';
 import { NodeRestarts, type NodeRestartsOptions } from '../dispatcher/node-restarts.ts';
@@ -59,6 +60,8 @@ export interface LeaderOptions {
   readonly probeHost?: NodeRestartsOptions['probeHost'];
   /** When absent, the clocks of other managers are not compared. */
   readonly clockReader?: ClockReader | undefined;
+  /** When absent, no certificates are ordered. */
+  readonly ordering?: Pick<CertificateOrdersOptions, 'acme' | 'resolver'>;
   readonly observeSchedulingDelay?: (delayMs: number) => void;
   readonly observeConvergence?: ((tookMs: number) => void) | undefined;
   /** Whether agents are waiting for this manager to accept their connections. */
@@ -130,6 +133,8 @@ export class Leader {
     this.maintenance = this.#add(new Maintenance(store, clock));
     this.volumeHosts = this.#add(new VolumeHosts({ store, propose, clock, log }));
     this.routes = this.#add(new RoutePublisher(options));
+    const progress = (token: string) => this.routes.progress(token);
+    if (options.ordering) this.#add(new CertificateOrders({ ...options, ...options.ordering, progress }));
     this.#add(new ClusterBackups(options));
     const { clockReader, raft } = options;
     const operations = { ...options, hosts: this.volumeHosts, members: () => raft.status().members };

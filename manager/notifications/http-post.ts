@@ -3,27 +3,13 @@ import { once } from 'node:events';
 import http from 'node:http';
 import https from 'node:https';
 import type { Delivery } from '../../proto/api/notifications.ts';
+import { agentOptionsFor, requestFailureOf } from '../../proto/runtime/outgoing-http.ts';
 import { untilAborted } from '../../proto/runtime/runtime.ts';
 import { packageVersion } from '../../proto/runtime/version.ts';
 import type { Payload } from './formats.ts';
 
 /** Never rejects. It follows no redirect, and ends when `signal` aborts. */
 export type Post = (url: string, payload: Payload, signal: AbortSignal) => Promise<Omit<Delivery, 'Time'>>;
-
-/** Also closes a connection to a proxy that never answers, which aborting the request leaves open. */
-const idleSocketMs = 30_000;
-
-const reasons: Readonly<Record<string, string>> = {
-  ECONNREFUSED: 'connection refused',
-  ECONNRESET: 'the connection was closed without an answer',
-  ENOTFOUND: 'the host name was not found',
-  EAI_AGAIN: 'the DNS server does not answer',
-  EHOSTUNREACH: 'no route to the host',
-  ENETUNREACH: 'no route to the host',
-  EPROTO: 'the TLS handshake failed: check that the port serves https',
-  ERR_PROXY_TUNNEL: 'the proxy did not connect to the host',
-  ERR_PROXY_INVALID_CONFIG: "the proxy in shoald's environment is not a valid URL",
-};
 
 /** `environment` may name a proxy, which is not used for loopback addresses, as in Docker. */
 export function httpPost(environment: NodeJS.ProcessEnv): Post {
@@ -32,9 +18,7 @@ export function httpPost(environment: NodeJS.ProcessEnv): Post {
     try {
       const url = new URL(text);
       const client = url.protocol === 'https:' ? https : http;
-      const isLoopback = /^(localhost|127(\.\d+){3}|\[::1\])$/.test(url.hostname);
-      const agentOptions = { timeout: idleSocketMs, proxyEnv: isLoopback ? undefined : environment };
-      agent = new client.Agent(agentOptions);
+      agent = new client.Agent(agentOptionsFor(url, environment));
       // Node sends the URL's credentials as basic authentication.
       const request = client.request(url, {
         method: 'POST',
@@ -59,10 +43,7 @@ function answerOf(status: number): Omit<Delivery, 'Time'> {
   return { IsDelivered: status >= 200 && status < 300, Answer };
 }
 
-/** Only the code is used, because Node's messages can contain the URL or the proxy's password. */
 function reasonOf(error: unknown): string {
-  const { code = 'unknown error' } = error as NodeJS.ErrnoException;
-  if (/SELF_SIGNED|UNABLE_TO_(VERIFY|GET_ISSUER)/.test(code))
-    return `its certificate is not trusted (${code}): set NODE_EXTRA_CA_CERTS for shoald on the managers`;
-  return reasons[code] ?? `the request failed (${code})`;
+  const { reason, isUntrusted } = requestFailureOf(error);
+  return isUntrusted ? `${reason}: set NODE_EXTRA_CA_CERTS for shoald on the managers` : reason;
 }

@@ -6,7 +6,7 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import type { Secret, ServiceSpec } from '../../proto/objects/objects.ts';
 import { routesOf } from '../../proto/routes/route.ts';
-import type { CertificateFacts } from '../model/kinds/certificates.ts';
+import { type CertificateFacts, certificateFactsOf } from '../model/kinds/certificates.ts';
 import { certificateSecrets } from '../model/routes/certificate-secrets.ts';
 import type { View } from '../model/view.ts';
 
@@ -84,19 +84,11 @@ function pairOf(leaf: X509Certificate, key: KeyObject, all: readonly X509Certifi
   }
   return {
     fingerprint: leaf.fingerprint256.replaceAll(':', '').toLowerCase(),
-    facts: factsOf(leaf),
+    facts: certificateFactsOf(leaf),
     pem: chain.map(String).join('') + key.export({ type: 'pkcs8', format: 'pem' }),
     names: leaf.subjectAltName?.replaceAll('DNS:', '') ?? 'no host name',
     // Browsers ignore the subject's name.
     covers: (host) => leaf.checkHost(host, { subject: 'never', partialWildcards: false }) !== undefined,
-  };
-}
-
-function factsOf({ issuer = '', validFrom, validTo }: X509Certificate): CertificateFacts {
-  return {
-    Issuer: /^(?:O|CN)=(.*)$/m.exec(issuer)?.[1] ?? '',
-    NotBefore: new Date(validFrom).toISOString(),
-    NotAfter: new Date(validTo).toISOString(),
   };
 }
 

@@ -1,0 +1,251 @@
+/**
+ * Orders and renews the certificates of routes. In: the records of host names, the cluster's ACME settings and the
+ * nodes' progress with challenges. Out: calls to the authority, and orders, certificates and failures in the records.
+ * It runs on the leader. Without records it has no timer.
+ */
+import { createHash } from 'node:crypto';
+import type { CertificateId } from '../../proto/objects/ids.ts';
+import { type AcmeSettings, agreedAcmeSettings } from '../../proto/routes/settings.ts';
+import { messageOf } from '../../proto/runtime/errors.ts';
+import { delay, type Log, type Timer } from '../../proto/runtime/runtime.ts';
+import type { Change } from '../model/change.ts';
+import type { HostCertificate, OrderFailure } from '../model/kinds/certificates.ts';
+import { changesRoutes } from '../model/routes/route-events.ts';
+import type { Commit } from '../model/store-event.ts';
+import { Account, type AccountOptions } from './account.ts';
+import type { Fault } from './faults.ts';
+import { type Agreement, failureAfter, isWorthStoring, nextStep, withoutOrder } from './next-step.ts';
+import { OrderAttempt, type OrderOptions } from './order.ts';
+
+/** An attempt that has become slow makes room for another one, so that names that fail slowly don't delay the others. */
+const mostQuickAttempts = 4;
+const slowMs = 3_000;
+const mostAttempts = 20;
+const coalesceMs = 20;
+/** So that a step of the clock is noticed. */
+const longestSleepMs = 60_000;
+const storeRetryMs = 1_000;
+const mostChanges = 1_000;
+
+export interface CertificateOrdersOptions extends OrderOptions, AccountOptions {
+  readonly log: Log;
+}
+
+type Settings = AcmeSettings & Agreement;
+
+interface Attempt {
+  readonly stopping: AbortController;
+  readonly startedMs: number;
+}
+
+export class CertificateOrders {
+  readonly #options: CertificateOrdersOptions;
+  readonly #account: Account;
+  readonly #attempts = new Map<CertificateId, Attempt>();
+  /** The end of each name's wait on the monotonic clock. It is not stored for repeated checks. */
+  readonly #waits = new Map<CertificateId, number>();
+  /** A fault that concerns all names. Until its end they get it without an attempt. */
+  #general: { readonly fault: Fault; readonly endMs: number } | undefined;
+  #settings: Settings | undefined;
+  #emailUpdate: AbortController | undefined;
+  #timer: Timer | undefined;
+  #isDueSoon = false;
+  #isWriting = false;
+  #isStopped = false;
+  #steadySince = Number.POSITIVE_INFINITY;
+
+  constructor(options: CertificateOrdersOptions) {
+    this.#options = options;
+    this.#account = new Account(options);
+  }
+
+  start(): void {
+    this.#followSettings();
+    if (this.#options.store.count('certificate') > 0) this.#wake();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+    this.#abortAll();
+  }
+
+  onCommit(commit: Commit): void {
+    const events = commit.kind === 'changed' ? commit.events : undefined;
+    if (!events || events.some(({ kind }) => kind === 'cluster')) this.#followSettings();
+    if (!events) this.#wake();
+    for (const event of events ?? []) {
+      if (event.kind !== 'certificate' && !changesRoutes(event)) continue;
+      this.#wake();
+      if (event.kind !== 'certificate') continue;
+      const { op, object, previous } = event;
+      if (op === 'remove') this.#attempts.get(object.ID)?.stopping.abort();
+      const isRetried = op === 'update' && previous?.Failure !== undefined && object.Failure === undefined;
+      if (isRetried) this.#general = undefined;
+      if (isRetried || op === 'remove') this.#waits.delete(object.ID);
+    }
+  }
+
+  #followSettings(): void {
+    const agreed = agreedAcmeSettings(this.#options.store.cluster()?.Spec.Labels ?? {});
+    const digest = agreed && createHash('sha256').update(JSON.stringify(agreed)).digest('hex').slice(0, 16);
+    if (digest === this.#settings?.digest) return;
+    this.#settings = agreed && { ...agreed, digest: digest! };
+    this.#abortAll();
+    this.#waits.clear();
+    this.#general = undefined;
+    if (agreed && this.#account.hasOtherEmail(agreed)) void this.#updateEmail(agreed);
+    this.#wake();
+  }
+
+  #abortAll(): void {
+    this.#emailUpdate?.abort();
+    for (const { stopping } of this.#attempts.values()) stopping.abort();
+  }
+
+  async #updateEmail(settings: AcmeSettings): Promise<void> {
+    const stopping = new AbortController();
+    this.#emailUpdate = stopping;
+    await this.#account
+      .use(settings, stopping.signal, async () => {})
+      .catch((error: unknown) => {
+        if (stopping.signal.aborted) return;
+        const message = "can't change the ACME account's email address; trying again with the next order";
+        this.#options.log.warn({ error: messageOf(error) }, message);
+      });
+    stopping.abort();
+  }
+
+  #wake(): void {
+    if (this.#isDueSoon) return;
+    this.#isDueSoon = true;
+    this.#planIn(coalesceMs);
+  }
+
+  #planIn(delayMs: number): void {
+    this.#timer?.cancel();
+    if (this.#isStopped || delayMs === Number.POSITIVE_INFINITY) return;
+    this.#timer = this.#options.clock.after(Math.min(delayMs, longestSleepMs), () => {
+      this.#isDueSoon = false;
+      if (!this.#isWriting) this.#plan();
+    });
+  }
+
+  #plan(): void {
+    const { store, clock } = this.#options;
+    const [now, nowMs] = [clock.now(), clock.monotonicMs()];
+    this.#steadySince = Math.min(this.#steadySince, now);
+    const general = this.#general && this.#general.endMs > nowMs ? this.#general : undefined;
+    const due: HostCertificate[] = [];
+    const changes: Change[] = [];
+    let sleepMs = Number.POSITIVE_INFINITY;
+    for (const record of store.list('certificate')) {
+      const isRouted = store.find('service', 'routeHost', record.ID).length > 0;
+      const present = { now, steadySince: this.#steadySince };
+      const step = nextStep(record, { agreement: this.#settings, isRouted }, present);
+      const attempt = this.#attempts.get(record.ID);
+      if (step.do !== 'order') attempt?.stopping.abort();
+      if (attempt || step.do === 'nothing') continue;
+      if (step.do === 'clear') {
+        changes.push(merge(record, { ...withoutOrder(record), Failure: undefined }));
+        continue;
+      }
+      const waitMs = Math.max(step.at - now, (this.#waits.get(record.ID) ?? nowMs) - nowMs);
+      if (waitMs <= 0 && !general) due.push(record);
+      else sleepMs = Math.min(sleepMs, waitMs > 0 ? waitMs : general!.endMs - nowMs);
+      if (waitMs <= 0 && general) changes.push(...this.#share(record, general.fault, general.endMs - nowMs));
+    }
+    if (changes.length > 0) void this.#write(changes);
+    else this.#planIn(Math.min(sleepMs, this.#begin(due)));
+  }
+
+  /** Gives a record the fault that another name's attempt has found. A fault of its own name says more. */
+  #share(record: HostCertificate, fault: Fault, waitMs: number): Change[] {
+    if (record.Failure?.Kind === 'name') return [];
+    const now = this.#options.clock.now();
+    const Failure = {
+      ...failureAfter(record.Failure, fault, this.#settings!.digest, now),
+      WaitMs: Math.ceil(waitMs),
+      RetryAt: new Date(now + Math.ceil(waitMs)).toISOString(),
+    };
+    this.#waits.set(record.ID, this.#general!.endMs);
+    return isWorthStoring(record.Failure, Failure) ? [merge(record, { Failure })] : [];
+  }
+
+  async #write(changes: readonly Change[]): Promise<void> {
+    this.#isWriting = true;
+    try {
+      for (let from = 0; from < changes.length; from += mostChanges)
+        await this.#options.propose(changes.slice(from, from + mostChanges));
+    } catch (error) {
+      await this.#settle(error);
+    }
+    this.#isWriting = false;
+    this.#wake();
+  }
+
+  /** Starts as many attempts as there is room for. Returns when there may be room for the rest. */
+  #begin(due: HostCertificate[]): number {
+    const startedMs = this.#options.clock.monotonicMs();
+    const quick = [...this.#attempts.values()].filter((one) => startedMs - one.startedMs < slowMs);
+    const room = Math.min(mostQuickAttempts - quick.length, mostAttempts - this.#attempts.size);
+    // Orders in progress come first, and names that have failed last.
+    const rank = ({ Order, Failure }: HostCertificate) => (Order ? 0 : Failure ? 2 : 1);
+    const waitEnd = ({ ID }: HostCertificate) => this.#waits.get(ID) ?? 0;
+    due.sort((a, b) => rank(a) - rank(b) || waitEnd(a) - waitEnd(b));
+    for (const { ID } of due.slice(0, room)) {
+      const stopping = new AbortController();
+      this.#attempts.set(ID, { stopping, startedMs });
+      void this.#attempt(ID, this.#settings!, stopping.signal).then(() => {
+        stopping.abort();
+        this.#attempts.delete(ID);
+        this.#wake();
+      });
+    }
+    return due.length > room ? slowMs / 3 : Number.POSITIVE_INFINITY;
+  }
+
+  async #attempt(host: CertificateId, settings: Settings, signal: AbortSignal): Promise<void> {
+    const { store, propose, clock, log } = this.#options;
+    try {
+      const fault = await new OrderAttempt(this.#options, host, settings, signal).run(this.#account);
+      signal.throwIfAborted();
+      const record = store.get('certificate', host)!;
+      if (!fault) return log.info({ host, expires: record.Issued?.NotAfter }, 'got a certificate');
+      const Failure = failureAfter(record.Failure, fault, settings.digest, clock.now());
+      const isNews = this.#wait(host, fault, Failure);
+      if (!isWorthStoring(record.Failure, Failure)) return;
+      await propose([merge(record, { Failure, ...(fault.endsOrder ? withoutOrder(record) : {}) })]);
+      if (isNews)
+        log.warn({ host, reason: Failure.Message, retryAt: Failure.RetryAt }, "can't get a certificate");
+    } catch (error) {
+      if (!signal.aborted) await this.#settle(error);
+    }
+  }
+
+  /** Begins the wait after a fault. False when another attempt has just found a fault that concerns all names. */
+  #wait(host: CertificateId, fault: Fault, { WaitMs }: Required<OrderFailure>): boolean {
+    const nowMs = this.#options.clock.monotonicMs();
+    this.#waits.set(host, nowMs + WaitMs);
+    if (!fault.isGeneral) return true;
+    if (this.#general && this.#general.endMs > nowMs) return false;
+    this.#general = { fault, endMs: nowMs + WaitMs };
+    return true;
+  }
+
+  /** A proposal that failed may still be applied. Once an empty one is applied, the store shows whether it was. */
+  async #settle(error: unknown): Promise<void> {
+    const { propose, clock, log } = this.#options;
+    if (!this.#isStopped)
+      log.warn({ error: messageOf(error) }, "can't store a certificate's order; trying again");
+    let index: number | undefined;
+    while (index === undefined && !this.#isStopped) {
+      await delay(clock, storeRetryMs);
+      if (!this.#isStopped) index = await propose([]).catch(() => undefined);
+    }
+  }
+}
+
+function merge({ ID }: HostCertificate, fields: Partial<HostCertificate>): Change {
+  return { op: 'merge', kind: 'certificate', id: ID, fields };
+}

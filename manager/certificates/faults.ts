@@ -1,0 +1,175 @@
+/** Says why an order failed and what to do. In: the authority's problem, DNS answers and nodes. Out: sentences for users. */
+import type { ClusterNode } from '../../proto/objects/objects.ts';
+import { hostOf, isIpv6 } from '../../proto/syntax/ip-address.ts';
+import type { OrderFailure } from '../model/kinds/certificates.ts';
+import type { Problem } from './authority.ts';
+
+export interface Fault {
+  readonly kind: NonNullable<OrderFailure['Kind']>;
+  readonly Message: string;
+  readonly Remedy: string;
+  readonly retryAfterMs?: number | undefined;
+  /** Whether orders for all other names would fail in the same way. */
+  readonly isGeneral?: boolean;
+  /** Whether the next attempt needs a new order. */
+  readonly endsOrder?: boolean;
+}
+
+/** What the leader finds out about a name after the authority has refused it. */
+export interface Findings {
+  readonly addresses: readonly string[];
+  readonly allowedIssuers: readonly string[];
+  /** The nodes that are to serve routes. */
+  readonly servers: readonly ClusterNode[];
+}
+
+const longestDetail = 240;
+const ownCertificate = 'bring your own certificate with "shoal service update --route-certificate SECRET"';
+
+/** One short line without control characters, because terminals and webhooks get it. */
+export function printable(text: string): string {
+  const line = text.replace(/[\p{C}\s]+/gu, ' ').trim();
+  return line.length > longestDetail ? `${line.slice(0, longestDetail - 3)}...` : line;
+}
+
+export function privateName(host: string): Fault {
+  const Message = `${host} is a private name, for which Let's Encrypt issues no certificate`;
+  return { kind: 'name', Message, Remedy: ownCertificate };
+}
+
+export function unknownName(host: string): Fault {
+  return {
+    kind: 'name',
+    Message: `${host} has no address in DNS`,
+    Remedy:
+      'add an A record with the public address of a node; the order starts when the leader can resolve it',
+  };
+}
+
+export const noServingNode: Fault = {
+  kind: 'nodes',
+  Message: "no node serves routes, so none can answer the certificate authority's challenge",
+  Remedy: 'run "shoal doctor" to see why; the order continues when a node serves',
+  isGeneral: true,
+};
+
+/** A problem with the directory or the account, or one that says nothing about the name. */
+export function authorityFault({ type, detail, retryAfterMs }: Problem, directory: string): Fault {
+  const authority = `the certificate authority ${new URL(directory).host}`;
+  const badEmail = [
+    'rejects the email address',
+    'set another with "shoal swarm update --acme-email ADDRESS"',
+  ];
+  const texts: Record<string, string[]> = {
+    unreachable: [
+      "can't be reached",
+      'check the URL (--acme-directory) and that the managers can connect to it; behind a proxy, set HTTPS_PROXY for shoald',
+    ],
+    untrusted: ["can't be verified", 'name its root certificate with "shoal swarm update --acme-ca FILE"'],
+    invalidContact: badEmail,
+    invalidEmail: badEmail,
+    unsupportedContact: badEmail,
+    externalAccountRequired: [
+      'needs an external account, which Shoal does not support',
+      'choose another with "shoal swarm update --acme-directory URL --acme-agree"',
+    ],
+    rateLimited: [
+      'limits the requests of this cluster',
+      'wait: the order is repeated when the limit allows it',
+    ],
+  };
+  const [what, Remedy] = Object.hasOwn(texts, type)
+    ? texts[type]!
+    : ['failed', "check the authority's status; the order is repeated automatically"];
+  const Message = `${authority} ${what}: ${printable(detail)}`;
+  return { kind: 'authority', Message, Remedy: Remedy!, retryAfterMs };
+}
+
+/** Whether the problem is no judgement of the name, so that the order can be continued. */
+export function isTemporary({ type, status = 0 }: Problem): boolean {
+  return status >= 500 || type === 'unreachable' || type === 'untrusted';
+}
+
+/** The authority has refused the name, or its validation has failed. */
+export function refusal({ type, detail, retryAfterMs }: Problem, host: string, findings: Findings): Fault {
+  const retry = `then run "shoal route retry ${host}"`;
+  const fault = (what: string, Remedy: string, finding?: string): Fault => ({
+    kind: 'refused',
+    Message: `the certificate authority ${what}${finding ? `; ${finding}` : ''} (${printable(detail)})`,
+    Remedy,
+    retryAfterMs,
+  });
+  const wrong = wrongAddress(findings);
+  switch (type) {
+    case 'connection':
+      return fault(
+        `can't connect to ${host} on port 80`,
+        `${wrong?.remedy ?? 'open port 80 of the nodes to the internet'}, ${retry}`,
+        wrong?.finding,
+      );
+    case 'unauthorized':
+    case 'incorrectResponse':
+    case 'tls':
+      return fault(
+        `got a wrong answer from ${host} on port 80`,
+        `${wrong?.remedy ?? 'let any proxy before the nodes pass /.well-known/acme-challenge/ on'}, ${retry}`,
+        wrong?.finding,
+      );
+    case 'dns':
+      return fault(`can't resolve ${host}`, `check the name's records in public DNS, and DNSSEC, ${retry}`);
+    case 'caa': {
+      const allowed = printable(findings.allowedIssuers.join(', '));
+      const finding = allowed && `they allow only "${allowed}"`;
+      return fault(
+        `is not allowed by the CAA records of ${host}`,
+        `add a CAA record for it, ${retry}`,
+        finding,
+      );
+    }
+    case 'rateLimited':
+      return fault(`has reached a rate limit for ${host}`, `wait for the next attempt, or ${ownCertificate}`);
+    case 'rejectedIdentifier':
+    case 'unsupportedIdentifier':
+      return fault(`issues no certificate for ${host}`, `use another host name, or ${ownCertificate}`);
+    default:
+      return fault(
+        `did not complete the order for ${host}`,
+        `remove the cause if it is on your side, ${retry}`,
+      );
+  }
+}
+
+/** The most likely reason in DNS. None of them is certain, because nodes may be behind NAT or a load balancer. */
+function wrongAddress({ addresses, servers }: Findings): { finding: string; remedy: string } | undefined {
+  const nodeAt = (address: string) => servers.find((node) => addressesOf(node).includes(address));
+  for (const address of addresses) {
+    const node = nodeAt(address);
+    if (node === undefined || (node.Status.State !== 'down' && node.RouteServer?.IsServing !== false))
+      continue;
+    const state = node.Status.State === 'down' ? 'is down' : 'does not serve routes';
+    return {
+      finding: `${address} is node ${node.Description.Hostname}, which ${state}`,
+      remedy: `repair that node or remove ${address} from DNS`,
+    };
+  }
+  const foreign = addresses.filter((address) => !nodeAt(address));
+  const ipv6 = foreign.find(isIpv6);
+  if (ipv6) {
+    return {
+      finding: `its AAAA record ${ipv6}, which is tried first, is no address of a node that serves routes`,
+      remedy: 'correct or remove the AAAA record',
+    };
+  }
+  if (foreign.length === 0) return undefined;
+  return {
+    finding: `${foreign[0]} is no address of a node that serves routes`,
+    remedy: `point the name to a node, or forward port 80 of ${foreign[0]} to one`,
+  };
+}
+
+function addressesOf({ Status, HostNetworks = [] }: ClusterNode): string[] {
+  return [
+    Status.Addr,
+    ...HostNetworks.flatMap(({ Kind, Address }) => (Kind === 'address' ? [hostOf(Address)] : [])),
+  ];
+}

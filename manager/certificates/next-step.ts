@@ -1,0 +1,85 @@
+/** Decides when a host name is ordered. In: its record, the settings and the time. Out: the next step, and the back-off. */
+import type { HostCertificate, OrderFailure } from '../model/kinds/certificates.ts';
+import { endsAt, type Present } from '../model/stored-time.ts';
+import type { Fault } from './faults.ts';
+
+const minuteMs = 60_000;
+const dayMs = 24 * 60 * minuteMs;
+/** At most four validations fail in an hour. Let's Encrypt allows five, so one is left for `shoal route retry`. */
+const refusalWaitMinutes = [1, 5, 15, 40, 60, 120, 360];
+const longestRetryAfterMs = 7 * dayMs;
+
+export interface Agreement {
+  readonly directory: string;
+  /** Changes with any of the ACME settings. */
+  readonly digest: string;
+}
+
+export type Step =
+  | { readonly do: 'nothing' }
+  /** Removes an order and a failure that no longer matter. */
+  | { readonly do: 'clear' }
+  | { readonly do: 'order'; readonly at: number };
+
+export function nextStep(
+  { Own, Issued, Order, Failure }: HostCertificate,
+  { agreement, isRouted }: { readonly agreement: Agreement | undefined; readonly isRouted: boolean },
+  present: Present,
+): Step {
+  // A route that comes back continues its order and its back-off.
+  if (!isRouted) return { do: 'nothing' };
+  if (Own || !agreement) return { do: Order || Failure ? 'clear' : 'nothing' };
+  if (Issued?.Directory === agreement.directory && Order?.Directory !== agreement.directory) {
+    const at = renewalTime(Issued, present.now);
+    if (at > present.now) return Order || Failure ? { do: 'clear' } : { do: 'order', at };
+  }
+  if (Failure?.Settings !== agreement.digest) return { do: 'order', at: present.now };
+  return { do: 'order', at: endsAt(Date.parse(Failure.RetryAt), Failure.WaitMs ?? 0, present) };
+}
+
+function renewalTime(issued: NonNullable<HostCertificate['Issued']>, now: number): number {
+  const [from, to] = [Date.parse(issued.NotBefore), Date.parse(issued.NotAfter)];
+  const thirdMs = (to - from) / 3;
+  // To a clock that is far ahead, each new certificate looks old.
+  const received = Date.parse(issued.ReceivedAt ?? '');
+  return Math.max(to - thirdMs, received <= now ? received + Math.min(thirdMs, 2 * dayMs) : 0);
+}
+
+/** Whether the leader found the fault without a call to the authority, so that it can look again soon. */
+export function isOwnCheck(kind: OrderFailure['Kind']): boolean {
+  return kind === 'name' || kind === 'nodes';
+}
+
+/** The failure that follows `before`, with the time of the next attempt. */
+export function failureAfter(
+  before: OrderFailure | undefined,
+  { kind, Message, Remedy, retryAfterMs = 0 }: Fault,
+  digest: string,
+  now: number,
+): Required<OrderFailure> {
+  const earlier = before?.Settings === digest ? before : undefined;
+  const Since = before && Date.parse(before.Since) <= now ? before.Since : new Date(now).toISOString();
+  const Count = (earlier?.Count ?? 0) + 1;
+  const Refusals = (earlier?.Refusals ?? 0) + (kind === 'refused' ? 1 : 0);
+  const waits = {
+    nodes: 2_000,
+    name: Math.min(Math.max(Math.round((now - Date.parse(Since)) / 10), 3_000), minuteMs),
+    authority: Math.min(5_000 * 2 ** (Count - 1), 10 * minuteMs),
+    refused: (refusalWaitMinutes[Refusals - 1] ?? refusalWaitMinutes.at(-1)!) * minuteMs,
+  };
+  const WaitMs = Math.max(waits[kind], Math.min(retryAfterMs, longestRetryAfterMs));
+  const RetryAt = new Date(now + WaitMs).toISOString();
+  return { Message, Remedy, Since, Count, RetryAt, Kind: kind, WaitMs, Refusals, Settings: digest };
+}
+
+/** The leader's own checks repeat every few seconds, which is not worth a log entry each time. */
+export function isWorthStoring(before: OrderFailure | undefined, failure: OrderFailure): boolean {
+  return (
+    !isOwnCheck(failure.Kind) || before?.Message !== failure.Message || before.Settings !== failure.Settings
+  );
+}
+
+/** The fields of a record without its order. */
+export function withoutOrder({ Private: { Key } }: HostCertificate) {
+  return { Order: undefined, Private: Key ? { Key } : {} };
+}

@@ -1,0 +1,233 @@
+/**
+ * One attempt to get the certificate of a host name. It stores everything before it needs it, and asks the authority
+ * how far the order is, so it continues an order that another leader has left at any step.
+ */
+import type { CertificateId } from '../../proto/objects/ids.ts';
+import type { ClusterNode } from '../../proto/objects/objects.ts';
+import { fitsKey, readCertificates } from '../../proto/pki/certificate.ts';
+import { type AcmeSettings, isPrivateName } from '../../proto/routes/settings.ts';
+import { isShoalError, messageOf } from '../../proto/runtime/errors.ts';
+import { type Clock, delay, untilAborted } from '../../proto/runtime/runtime.ts';
+import type { Propose } from '../model/change.ts';
+import { certificateFactsOf, type HostCertificate } from '../model/kinds/certificates.ts';
+import { chosenRouteServers } from '../model/routes/route-servers.ts';
+import type { View } from '../model/view.ts';
+import type { Account } from './account.ts';
+import {
+  type Acme,
+  AuthorityError,
+  type Challenge,
+  isProblem,
+  type NameResolver,
+  type Problem,
+  type RemoteOrder,
+  type Session,
+} from './authority.ts';
+import {
+  authorityFault,
+  type Fault,
+  isTemporary,
+  noServingNode,
+  privateName,
+  refusal,
+  unknownName,
+} from './faults.ts';
+import { withoutOrder } from './next-step.ts';
+
+/** How long a validation waits for slow nodes. */
+const nodesWaitMs = 10_000;
+const nodesPollMs = 50;
+/** How long the authority may take to validate and to issue, before the order is continued later. */
+const authorityWaitMs = 90_000;
+const firstPollMs = 100;
+const longestPollMs = 3_000;
+
+export interface OrderOptions {
+  readonly store: View;
+  readonly propose: Propose;
+  readonly clock: Clock;
+  readonly acme: Acme;
+  readonly resolver: NameResolver;
+  /** Which of the serving nodes that are up answer a token. */
+  readonly progress: (token: string) => Record<'ready' | 'waiting', readonly ClusterNode[]>;
+}
+
+export class OrderAttempt {
+  readonly #options: OrderOptions;
+  readonly #host: CertificateId;
+  readonly #settings: AcmeSettings;
+  readonly #signal: AbortSignal;
+  #addresses: readonly string[] = [];
+
+  constructor(options: OrderOptions, host: CertificateId, settings: AcmeSettings, signal: AbortSignal) {
+    this.#options = options;
+    this.#host = host;
+    this.#settings = settings;
+    this.#signal = signal;
+  }
+
+  /** Undefined when the certificate is stored. Rejects when the store fails or the signal aborts. */
+  async run(account: Account): Promise<Fault | undefined> {
+    const obstacle = await this.#obstacle();
+    if (obstacle) return obstacle;
+    let isConnected = false;
+    try {
+      return await account.use(this.#settings, this.#signal, (session) => {
+        isConnected = true;
+        return this.#complete(session);
+      });
+    } catch (error) {
+      this.#signal.throwIfAborted();
+      if (isShoalError(error)) throw error;
+      const problem: Problem =
+        error instanceof AuthorityError ? error.problem : { type: 'unexpected', detail: messageOf(error) };
+      if (isConnected && !isTemporary(problem)) return this.#refusal(problem);
+      const isGeneral = !isConnected || problem.status === 503;
+      return { ...authorityFault(problem, this.#settings.directory), isGeneral };
+    }
+  }
+
+  /** Finds what would waste a validation. */
+  async #obstacle(): Promise<Fault | undefined> {
+    const { progress, resolver } = this.#options;
+    if (isPrivateName(this.#settings, this.#host)) return privateName(this.#host);
+    const { Order, Failure } = this.#record();
+    const { ready, waiting } = progress(Order?.Challenge?.Token ?? '');
+    const hasWaited = Order?.Challenge !== undefined && Failure?.Kind === 'nodes';
+    if (ready.length === 0 && (waiting.length === 0 || hasWaited)) return noServingNode;
+    const addresses = await resolver.addresses(this.#host);
+    this.#addresses = addresses ?? [];
+    return addresses?.length === 0 ? unknownName(this.#host) : undefined;
+  }
+
+  async #complete(session: Session): Promise<Fault | undefined> {
+    const { clock } = this.#options;
+    let order = (await this.#storedOrder(session)) ?? (await this.#newOrder(session));
+    const deadlineMs = clock.monotonicMs() + authorityWaitMs;
+    const done = new Set<RemoteOrder['status']>();
+    for (let pollMs = firstPollMs; order.status !== 'valid'; pollMs = Math.min(pollMs * 2, longestPollMs)) {
+      if (order.status === 'invalid') {
+        const problem = await this.#problemOf(session, order);
+        return this.#failed(problem ?? { type: 'unexpected', detail: 'the order became invalid' });
+      }
+      if (clock.monotonicMs() > deadlineMs)
+        throw new AuthorityError({ type: 'late', detail: 'the order is not finished yet', status: 504 });
+      if (order.status === 'pending' && !done.has('pending')) {
+        const challenge = await session.readChallenge(order);
+        if (challenge?.isPending && !(await this.#validate(session, challenge))) return noServingNode;
+        pollMs = firstPollMs;
+      } else if (order.status === 'ready' && !done.has('ready')) {
+        await this.#finalize(session, order);
+        pollMs = firstPollMs;
+      }
+      done.add(order.status);
+      await this.#pause(pollMs);
+      order = (await session.readOrder(order.url)) ?? { ...order, status: 'invalid', authorizations: [] };
+    }
+    return this.#accept(await session.download(order));
+  }
+
+  /** The order that was begun earlier, unless it has expired or the authority has forgotten it. */
+  async #storedOrder(session: Session): Promise<RemoteOrder | undefined> {
+    const { Order } = this.#record();
+    if (Order?.Directory !== this.#settings.directory) return undefined;
+    if (Order.URL === undefined) {
+      // The authority may have created the order without its answer being stored.
+      const found = await session.findOrder(this.#host).catch(() => undefined);
+      if (found) await this.#save({ Order: { ...Order, URL: found.url } });
+      return found;
+    }
+    const order = await session.readOrder(Order.URL);
+    return order?.status === 'invalid' && !(await this.#problemOf(session, order)) ? undefined : order;
+  }
+
+  async #newOrder(session: Session): Promise<RemoteOrder> {
+    const { acme, clock } = this.#options;
+    const Order = { Directory: this.#settings.directory, StartedAt: new Date(clock.now()).toISOString() };
+    await this.#save({ Order, Private: { ...this.#record().Private, OrderKey: acme.newKey() } });
+    const order = await session.createOrder(this.#host).catch(async (error: unknown) => {
+      if (error instanceof AuthorityError && !isTemporary(error.problem))
+        await this.#save(withoutOrder(this.#record()));
+      throw error;
+    });
+    await this.#save({ Order: { ...Order, URL: order.url } });
+    return order;
+  }
+
+  async #problemOf(session: Session, order: RemoteOrder): Promise<Problem | undefined> {
+    const challenge = await session.readChallenge(order).catch((error: unknown) => {
+      // Authorities delete expired authorizations.
+      if (error instanceof AuthorityError && !isTemporary(error.problem)) return undefined;
+      throw error;
+    });
+    return challenge?.problem ?? order.problem;
+  }
+
+  /** Asks for the validation once the nodes answer the challenge. False when none of them does. */
+  async #validate(session: Session, challenge: Challenge): Promise<boolean> {
+    const { clock, progress } = this.#options;
+    const { token: Token, keyAuthorization: KeyAuthorization } = challenge;
+    const Order = this.#record().Order!;
+    if (Order.Challenge?.Token !== Token)
+      await this.#save({ Order: { ...Order, Challenge: { Token, KeyAuthorization } } });
+    const deadlineMs = clock.monotonicMs() + nodesWaitMs;
+    while (progress(Token).waiting.length > 0 && clock.monotonicMs() < deadlineMs)
+      await this.#pause(nodesPollMs);
+    if (progress(Token).ready.length === 0) return false;
+    await session.validate(challenge).catch(async (error: unknown) => {
+      // The request of the previous leader may have arrived in the meantime.
+      const order = isProblem(error, 'malformed') ? await session.readOrder(Order.URL!) : undefined;
+      if (!order || (await session.readChallenge(order))?.isPending) throw error;
+    });
+    return true;
+  }
+
+  async #finalize(session: Session, order: RemoteOrder): Promise<void> {
+    await session.finalize(order, this.#host, this.#record().Private.OrderKey!).catch((error: unknown) => {
+      // The request of the previous leader may have arrived in the meantime.
+      if (!isProblem(error, 'orderNotReady')) throw error;
+    });
+  }
+
+  async #accept(text: string): Promise<Fault | undefined> {
+    const Key = this.#record().Private.OrderKey!;
+    const chain = fitsKey(text, Key) ? readCertificates(text) : [];
+    if (!chain[0]?.checkHost(this.#host, { subject: 'never' }))
+      return this.#failed({ type: 'unexpected', detail: 'it sent a certificate for another key or name' });
+    const Issued = {
+      ...certificateFactsOf(chain[0]),
+      Directory: this.#settings.directory,
+      Chain: chain.join(''),
+      ReceivedAt: new Date(this.#options.clock.now()).toISOString(),
+    };
+    await this.#save({ Issued, Order: undefined, Failure: undefined, Private: { Key } });
+    return undefined;
+  }
+
+  /** The order can't be continued. It is removed in the entry that stores the failure, so no leader skips the back-off. */
+  async #failed(problem: Problem): Promise<Fault> {
+    return { ...(await this.#refusal(problem)), endsOrder: true };
+  }
+
+  async #refusal(problem: Problem): Promise<Fault> {
+    const { store, resolver } = this.#options;
+    const allowedIssuers = problem.type === 'caa' ? await resolver.allowedIssuers(this.#host) : [];
+    const findings = { addresses: this.#addresses, allowedIssuers, servers: chosenRouteServers(store) };
+    return refusal(problem, this.#host, findings);
+  }
+
+  /** The signal aborts when the record is removed. */
+  #record(): HostCertificate {
+    this.#signal.throwIfAborted();
+    return this.#options.store.get('certificate', this.#host)!;
+  }
+
+  async #save(fields: Partial<HostCertificate>): Promise<void> {
+    this.#signal.throwIfAborted();
+    await this.#options.propose([{ op: 'merge', kind: 'certificate', id: this.#host, fields }]);
+  }
+
+  #pause(durationMs: number): Promise<void> {
+    return untilAborted(delay(this.#options.clock, durationMs), this.#signal);
+  }
+}

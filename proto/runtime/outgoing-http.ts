@@ -1,0 +1,30 @@
+/** What requests to servers outside of the cluster share: the use of a proxy, and the words for their failures. */
+
+/** Also closes a connection to a proxy that never answers, which aborting the request leaves open. */
+const idleSocketMs = 30_000;
+
+const reasons: Readonly<Record<string, string>> = {
+  ECONNREFUSED: 'connection refused',
+  ECONNRESET: 'the connection was closed without an answer',
+  ENOTFOUND: 'the host name was not found',
+  EAI_AGAIN: 'the DNS server does not answer',
+  EHOSTUNREACH: 'no route to the host',
+  ENETUNREACH: 'no route to the host',
+  EPROTO: 'the TLS handshake failed: check that the port serves https',
+  ERR_PROXY_TUNNEL: 'the proxy did not connect to the host',
+  ERR_PROXY_INVALID_CONFIG: "the proxy in shoald's environment is not a valid URL",
+};
+
+/** `environment` may name a proxy, which is not used for loopback addresses, as in Docker. */
+export function agentOptionsFor(url: URL, environment: NodeJS.ProcessEnv) {
+  const isLoopback = /^(localhost|127(\.\d+){3}|\[::1\])$/.test(url.hostname);
+  return { timeout: idleSocketMs, proxyEnv: isLoopback ? undefined : environment };
+}
+
+/** Only the code is used, because Node's messages can contain the URL or the proxy's password. */
+export function requestFailureOf(error: unknown): { readonly reason: string; readonly isUntrusted: boolean } {
+  const { code = 'unknown error' } = error as NodeJS.ErrnoException;
+  return /SELF_SIGNED|UNABLE_TO_(VERIFY|GET_ISSUER)/.test(code)
+    ? { reason: `its certificate is not trusted (${code})`, isUntrusted: true }
+    : { reason: reasons[code] ?? `the request failed (${code})`, isUntrusted: false };
+}

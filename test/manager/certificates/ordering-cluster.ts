@@ -1,0 +1,162 @@
+/** A store with routes, and the component that orders their certificates from a pebble. */
+import assert from 'node:assert/strict';
+import { realClock, realRandom } from '../../../cli/runtime.ts';
+import { acmeAdapter } from '../../../manager/certificates/acme-adapter.ts';
+import {
+  CertificateOrders,
+  type CertificateOrdersOptions,
+} from '../../../manager/certificates/certificates.ts';
+import { nameResolver } from '../../../manager/certificates/name-resolver.ts';
+import { type Change, decodeEntry, encodeEntry, newMeta } from '../../../manager/model/change.ts';
+import { raiseFeatureVersion } from '../../../manager/model/feature-version.ts';
+import type { HostCertificate } from '../../../manager/model/kinds/certificates.ts';
+import { Store } from '../../../manager/store/store.ts';
+import { asId, type CertificateId } from '../../../proto/objects/ids.ts';
+import { acmeAgreedLabel, acmeCaLabel, acmeDirectoryLabel } from '../../../proto/routes/settings.ts';
+import { type Clock, delay, silentLog } from '../../../proto/runtime/runtime.ts';
+import { makeCluster, makeNode, makeService, makeSpec } from '../orchestrator/world/objects.ts';
+import type { Pebble } from './pebble.ts';
+
+export const node = makeNode('n1', { Status: { Addr: '127.0.0.1' } });
+
+export class OrderingCluster {
+  readonly store = new Store();
+  readonly warnings: Record<string, unknown>[] = [];
+  /** The calls of the adapter and its sessions. */
+  readonly calls: string[] = [];
+  /** Called after each such call, and after each proposal. */
+  afterStep: () => void = () => {};
+  nodeState: 'ready' | 'waiting' | 'failed' = 'ready';
+  /** How far the leader's clocks are ahead. */
+  aheadMs = 0;
+  /** How many times faster its timers run. */
+  speed = 1;
+  readonly #pebble: Pebble;
+  #stop = (): void => {};
+  readonly #clock: Clock = {
+    now: () => realClock.now() + this.aheadMs,
+    monotonicMs: () => realClock.monotonicMs() + this.aheadMs,
+    after: (delayMs, action) => realClock.after(delayMs / this.speed, action),
+  };
+
+  constructor(pebble: Pebble) {
+    this.#pebble = pebble;
+    this.apply({ op: 'create', kind: 'cluster', object: makeCluster() });
+    this.apply({ op: 'create', kind: 'node', object: node }, ...raiseFeatureVersion(this.store, []));
+    pebble.answer = (token) =>
+      this.store.list('certificate').find(({ Order }) => Order?.Challenge?.Token === token)?.Order?.Challenge
+        ?.KeyAuthorization;
+  }
+
+  apply(...changes: Change[]): number {
+    const entry = decodeEntry(encodeEntry({ now: this.#clock.now(), changes }));
+    assert.deepEqual(this.store.applyEntry(this.store.index + 1, entry), { ok: true });
+    return this.store.index;
+  }
+
+  agree(
+    labels: Record<string, string> = {},
+    { directory, ca }: Pick<Pebble, 'directory' | 'ca'> = this.#pebble,
+  ): void {
+    const { ID, Spec } = this.store.cluster()!;
+    const Labels = {
+      [acmeDirectoryLabel]: directory,
+      [acmeAgreedLabel]: directory,
+      [acmeCaLabel]: ca,
+      ...labels,
+    };
+    this.apply({ op: 'merge', kind: 'cluster', id: ID, fields: { Spec: { ...Spec, Labels } } });
+  }
+
+  route(...hosts: string[]): void {
+    const changes = hosts.flatMap((host): Change[] => {
+      const spec = makeSpec({ Name: host, Labels: { 'shoal.route': `${host}=80` } });
+      return [
+        { op: 'create', kind: 'service', object: makeService(host, spec) },
+        { op: 'create', kind: 'certificate', object: { ...newMeta(asId<CertificateId>(host)), Private: {} } },
+      ];
+    });
+    this.apply(...changes);
+  }
+
+  record(host: string): HostCertificate {
+    return this.store.get('certificate', asId<CertificateId>(host))!;
+  }
+
+  /** Stops the leader, and starts one that knows only the store. */
+  lead(options: Partial<CertificateOrdersOptions> = {}): void {
+    this.stop();
+    let isLeading = true;
+    const acme = options.acme ?? acmeAdapter({}, realClock);
+    const step = async <T>(work: () => T | Promise<T>, call?: string): Promise<T> => {
+      assert.ok(isLeading, 'this manager no longer leads');
+      if (call) this.calls.push(call);
+      const result = await work();
+      this.afterStep();
+      return result;
+    };
+    const orders = new CertificateOrders({
+      store: this.store,
+      propose: (changes) => step(() => this.apply(...changes)),
+      clock: this.#clock,
+      random: realRandom,
+      log: { ...silentLog, warn: (fields) => void this.warnings.push(fields) },
+      resolver: nameResolver([this.#pebble.dnsServer]),
+      progress: () => ({ ready: [], waiting: [], [this.nodeState]: [node] }),
+      ...options,
+      acme: {
+        newKey: acme.newKey,
+        connect: async (...args) => {
+          const session = await step(() => acme.connect(...args), 'connect');
+          const watched = Object.entries(session).map(([name, call]) => [
+            name,
+            (...values: unknown[]) => step(() => call(...values), name),
+          ]);
+          return Object.fromEntries(watched);
+        },
+      },
+    });
+    const unwatch = this.store.onCommit((commit) => orders.onCommit(commit));
+    this.#stop = () => {
+      isLeading = false;
+      unwatch();
+      orders.stop();
+    };
+    orders.start();
+  }
+
+  stop(): void {
+    this.#stop();
+  }
+
+  count(call: string): number {
+    return this.calls.filter((one) => one === call).length;
+  }
+
+  async until<T>(find: () => T): Promise<NonNullable<T>> {
+    for (
+      const endMs = realClock.monotonicMs() + 20_000;
+      realClock.monotonicMs() < endMs;
+      await delay(realClock, 5)
+    ) {
+      const found = find();
+      if (found) return found;
+    }
+    const failures = this.store.list('certificate').map(({ Failure }) => Failure?.Message);
+    return assert.fail(
+      `never true: ${find}\n${JSON.stringify([failures.slice(0, 5), this.warnings, this.calls])}`,
+    );
+  }
+
+  issued(host: string, before?: HostCertificate['Issued']) {
+    return this.until(() =>
+      this.record(host).Issued?.Chain === before?.Chain ? undefined : this.record(host).Issued,
+    );
+  }
+
+  failure(host: string, count = 1) {
+    return this.until(() =>
+      (this.record(host).Failure?.Count ?? 0) >= count ? this.record(host).Failure : undefined,
+    );
+  }
+}
