@@ -79,10 +79,10 @@ const managerMayImport: Record<string, string[]> = {
   images: ['model'],
   notifications: ['model'],
   certificates: ['model'],
-  routes: ['model'],
+  routes: ['model', 'store'],
   problems: ['model', 'event-loop'],
   maintenance: ['model', 'ca'],
-  api: ['model', 'store', 'stack', 'ca', 'logs', 'exec'],
+  api: ['model', 'store', 'stack', 'ca', 'logs', 'exec', 'routes'],
 };
 
 /** The names of `nodes` that lead back to themselves, each group once. */
@@ -142,8 +142,8 @@ const pureFiles = [
   /^manager\/api\/access\/(route-rights|authentication|target-check|filtered-store)\.ts$/,
   /\/volumes\/(operations\/(cleanup-plan|move-targets)|backups\/backup-(scheduler|figures)|archive-plan|restore-plan|copy-names|intents|compose\/image-nodes)\.ts$/,
   /\/notifications\/(formats|lost-quorum|new-webhook)\.ts$/,
-  /^manager\/routes\/(certificate-records|served-state|server-status)\.ts$/,
   /^manager\/certificates\/(authority|faults|next-step)\.ts$/,
+  /^manager\/routes\/(certificate-records|change-checks|served-state|server-status)\.ts$/,
   /^manager\/api\/validation\/removal-intents\.ts$/,
   /^manager\/images\/(disk-reserve|leases)\.ts$/,
   /^proto\/images\/(cluster-images|manifest|references)\.ts$/,

@@ -9,10 +9,13 @@
  * A slot whose new task has no suitable node does not hold up the others, unless the update has stopped a task for it.
  * If the slot was waiting before, it is not busy. If its old task still serves, it is tried again after the others.
  */
+
 import type { Service, Task, UpdateConfig, UpdateState, UpdateStatus } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
+import { describePortConflict } from '../model/networks/conflicts.ts';
 import { earlier, nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
+import { describeRouteConflict } from '../model/routes/route-checks.ts';
 import { isBlockedByReplaced } from '../model/services/blocked-replacement.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { firstMissing, referencesOf } from '../model/services/object-references.ts';
@@ -245,6 +248,15 @@ function actOnFailure(context: ServiceContext, failed: Task, settings: Settings)
       `update paused ${cause}; the previous spec needs ${what}, which was removed`,
     );
   }
+  const conflict =
+    describePortConflict(view, PreviousSpec, service.ID) ??
+    describeRouteConflict(view, PreviousSpec, service.ID);
+  if (conflict)
+    return setStatus(
+      service,
+      'paused',
+      `update paused ${cause}; it can't be rolled back, because ${conflict}`,
+    );
   const rolledBack: Service = {
     ...rest,
     Spec: withCurrentCredentials(service, withCurrentReplicas(service, PreviousSpec)),

@@ -61,8 +61,9 @@ interface Watcher {
 export class RoutePublisher {
   readonly #options: RoutePublisherOptions;
   readonly #watchers = new Map<NodeId, Watcher>();
-  /** The same for all nodes that serve; undefined after a change. */
-  #state: ServedState | undefined;
+  /** The same for all nodes that serve. */
+  #state = servesNothing;
+  #isStale = true;
   #flush: Timer | undefined;
 
   constructor(options: RoutePublisherOptions) {
@@ -94,9 +95,9 @@ export class RoutePublisher {
   }
 
   onCommit(commit: Commit): void {
-    if (this.#state === undefined && this.#watchers.size === 0) return;
+    if (this.#isStale && this.#watchers.size === 0) return;
     if (commit.kind === 'changed' && !commit.events.some(changesServedState)) return;
-    this.#state = undefined;
+    this.#isStale = true;
     this.#flush ??= this.#options.clock.after(coalesceMs, () => {
       this.#flush = undefined;
       for (const watcher of this.#watchers.values()) void this.#send(watcher);
@@ -138,7 +139,8 @@ export class RoutePublisher {
     const { store } = this.#options;
     const node = store.get('node', nodeId);
     if (node === undefined || !isRouteServer(store, node)) return servesNothing;
-    this.#state ??= servedStateOf(store);
+    if (this.#isStale) this.#state = servedStateOf(store, this.#state);
+    this.#isStale = false;
     return this.#state;
   }
 

@@ -28,13 +28,14 @@ export const servesNothing: ServedState = {
   trusted_proxies: [],
 };
 
-export function servedStateOf(view: View): ServedState {
+/** `previous` has an own certificate whose secret was just removed, until the record names the next one. */
+export function servedStateOf(view: View, previous: ServedState): ServedState {
   const records = view
     .list('certificate')
     .filter(({ ID }) => view.find('service', 'routeHost', ID).length > 0);
   const certificates = new Map<string, ServedCertificate>();
   for (const record of records) {
-    const found = certificateOf(view, record);
+    const found = certificateOf(view, record, previous);
     if (found === undefined) continue;
     if (!certificates.has(found.id)) certificates.set(found.id, { ...found, hosts: [] });
     certificates.get(found.id)!.hosts.push(record.ID);
@@ -52,11 +53,15 @@ export function servedStateOf(view: View): ServedState {
 }
 
 /** An expired certificate is served too: without one, the host would fall back to plain HTTP. */
-function certificateOf(view: View, { ID, Own, Issued, Private }: HostCertificate) {
-  const secrets = Own?.SecretIDs.flatMap((id) => view.get('secret', id) ?? []) ?? [];
-  const own = certificatesIn(secrets).pairs.find(({ fingerprint }) => fingerprint === Own?.Fingerprint);
-  // No host name has two dots in a row.
-  if (own) return { id: `own..${own.fingerprint}`, pem: own.pem };
+function certificateOf(view: View, { ID, Own, Issued, Private }: HostCertificate, previous: ServedState) {
+  if (Own) {
+    // No host name has two dots in a row.
+    const id = `own..${Own.Fingerprint}`;
+    const { pairs } = certificatesIn(Own.SecretIDs.flatMap((secret) => view.get('secret', secret) ?? []));
+    const found =
+      pairs.find(({ fingerprint }) => fingerprint === Own.Fingerprint) ?? previous.certificates.get(id);
+    if (found) return { id, pem: found.pem };
+  }
   return Issued && Private.Key
     ? { id: ID, pem: `${Issued.Chain.trim()}\n${Private.Key.trim()}\n` }
     : undefined;

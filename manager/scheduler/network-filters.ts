@@ -10,6 +10,7 @@ import { dataPlaneMissingLabel } from '../../proto/objects/node-labels.ts';
 import { encryptedOption, type PortConfig, type Service } from '../../proto/objects/objects.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
+import { hasRoutes } from '../../proto/routes/route.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import type { AddressSupply } from '../model/networks/address-supply.ts';
 import { type Attachment, clusterAttachments, ingressNetwork } from '../model/networks/network-attachment.ts';
@@ -29,15 +30,7 @@ export function routingMesh({ view, table, spec }: PlacementRequest): NodeFilter
   const ports = (spec.EndpointSpec?.Ports ?? []).filter(isIngressPort);
   const nameOf = (port: PortConfig) => port.PublishedPort || port.TargetPort;
   const what = `port ${nameOf(ports[0]!)} is published in ingress mode`;
-  if (ingressNetwork(view) === undefined) {
-    return {
-      isStatic: false,
-      passes: () => false,
-      explain: () => [
-        `${what}, and the cluster has no ingress network: create one with "docker network create --ingress --driver overlay NAME"`,
-      ],
-    };
-  }
+  if (ingressNetwork(view) === undefined) return withoutIngressNetwork(what);
   const udp = ports.find(({ Protocol }) => Protocol === 'udp');
   const ingress = serviceOption(spec.Labels, 'ingress');
   let hasMesh: boolean | undefined;
@@ -73,6 +66,32 @@ export function routingMesh({ view, table, spec }: PlacementRequest): NodeFilter
           ? `${what}, and ${nodeCount} ${have} ${proxy}, whose tasks the nodes with a mesh can't reach: publish it in mode=host, or label the service shoal.ingress=local`
           : `port ${nameOf(udp)}/udp is published in ingress mode, and ${nodeCount} ${have} ${proxy}: publish it in mode=host`;
       }),
+  };
+}
+
+/** HAProxy reaches the tasks of a route on the ingress network of Shoal's agents. */
+export function routes({ view, spec }: PlacementRequest): NodeFilter | undefined {
+  if (!hasRoutes(spec)) return undefined;
+  const what = 'the service has routes (label shoal.route)';
+  if (ingressNetwork(view) === undefined) return withoutIngressNetwork(what);
+  return {
+    isStatic: false,
+    passes: ({ plane }) => plane.kind === 'vxlan',
+    explain: (failed) =>
+      [...groupBy(failed, ({ plane }) => plane.kind === 'docker')].map(([isStock, entries]) => {
+        const lacks = isStock ? 'no shoald' : `no networks between hosts${firstReason(entries)}`;
+        return `${what}, and ${nodes(entries.length)} ${hasOrHave(entries.length)} ${lacks}`;
+      }),
+  };
+}
+
+function withoutIngressNetwork(what: string): NodeFilter {
+  return {
+    isStatic: false,
+    passes: () => false,
+    explain: () => [
+      `${what}, and the cluster has no ingress network: create one with "docker network create --ingress --driver overlay NAME"`,
+    ],
   };
 }
 

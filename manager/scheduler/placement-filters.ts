@@ -24,6 +24,7 @@ import {
   locality,
   meshProtocols,
   publishablePorts,
+  routes,
   routingMesh,
   workingNetworks,
 } from './network-filters.ts';
@@ -40,6 +41,7 @@ const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | und
   privilegedAgent,
   clusterImage,
   portAddresses,
+  routes,
   routingMesh,
   meshProtocols,
   locality,

@@ -1,6 +1,6 @@
 /**
  * Claims: what only one object may have at a time. These are an address on a network, a vxlan id, a published port,
- * and being the ingress network.
+ * a route, and being the ingress network.
  *
  * They are derived from the objects, and checked while entries are applied one after the other, as two writers that
  * both checked before writing may conflict. Addresses released recently are kept, as somebody may still send to
@@ -11,8 +11,10 @@ import { portKey } from '../../proto/networks/published-ports.ts';
 import type { NetworkId, ServiceId } from '../../proto/objects/ids.ts';
 import { vxlanIdListOption } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
+import { routeLabel } from '../../proto/routes/route.ts';
 import { type Family, familyOf, hostOf } from '../../proto/syntax/ip-address.ts';
 import { ShardedMap } from '../event-loop/sharded-map.ts';
+import { routeClaims } from '../model/routes/route-checks.ts';
 import type { AnyObject, Kind, ObjectOf } from '../model/tables.ts';
 import { addressCooldownMs, type ClaimsView, type Holder } from '../model/view.ts';
 
@@ -38,8 +40,10 @@ export function claimsOf(kind: Kind, object: AnyObject): string[] {
       );
     }
     case 'service': {
-      const { VirtualIPs, Ports } = (object as ObjectOf['service']).Endpoint;
+      const { Spec, Endpoint } = object as ObjectOf['service'];
+      const { VirtualIPs, Ports } = Endpoint;
       return [
+        ...routeClaims(Spec),
         ...(Ports ?? [])
           .filter((port) => port.PublishMode !== 'host' && port.PublishedPort)
           .map((port) => `port ${portKey(port)}`),
@@ -74,8 +78,12 @@ export function hasSameClaims(kind: Kind, before: AnyObject | undefined, after: 
       const [node, next] = [before as ObjectOf['node'], after as ObjectOf['node']];
       return node.Attachments === next.Attachments && node.ContainerAddresses === next.ContainerAddresses;
     }
-    case 'service':
-      return (before as ObjectOf['service']).Endpoint === (after as ObjectOf['service']).Endpoint;
+    case 'service': {
+      const [service, next] = [before as ObjectOf['service'], after as ObjectOf['service']];
+      return (
+        service.Endpoint === next.Endpoint && service.Spec.Labels[routeLabel] === next.Spec.Labels[routeLabel]
+      );
+    }
     case 'network': {
       const [network, next] = [before as ObjectOf['network'], after as ObjectOf['network']];
       return network.DriverState === next.DriverState && network.Spec === next.Spec;

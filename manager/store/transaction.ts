@@ -8,6 +8,7 @@ import type { TaskId } from '../../proto/objects/ids.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import { type ApplyResult, type Change, mayBecomeDesired, monotonicTaskFields } from '../model/change.ts';
 import { featureVersionOf } from '../model/feature-version.ts';
+import { describeTakenRoute } from '../model/routes/route-checks.ts';
 import {
   addedReferences,
   type ReferredKind,
@@ -130,6 +131,7 @@ export class Transaction {
     if (claim === 'ingress') {
       return refuse('already-exists', `ingress network (${holder.id}) is already present`);
     }
+    if (claim.startsWith('route ')) return refuse('invalid-argument', describeTakenRoute(claim, name));
     if (claim.startsWith('port ') && isAskedFor(claim, claimer as ObjectOf['service'])) {
       const port = claim.slice(claim.indexOf('/') + 1);
       return refuse(

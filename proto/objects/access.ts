@@ -75,5 +75,10 @@ export const hostGrants = [
 /** The grant `KIND:NAME` lets a user's services use such an object outside of the user's stacks. */
 export const sharedKinds = ['network', 'secret', 'config', 'volume'] as const;
 
+/** All grants, for help texts. `domain:NAME` allows routes for that name and for those below it. */
+export const grantForms = [...hostGrants, ...[...sharedKinds, 'domain'].map((kind) => `${kind}:NAME`)].join(
+  ', ',
+);
+
 /** What users who are no admins get in place of a join token. The docker CLI prints it without checking it. */
 export const hiddenToken = '(hidden: only admins can read join tokens)';

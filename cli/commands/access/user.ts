@@ -2,7 +2,7 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { type Command, Option } from 'commander';
 import type { IssuedResponse, UserResponse } from '../../../proto/api/users.ts';
-import { hostGrants, sharedKinds, type UserRole, userRoles } from '../../../proto/objects/access.ts';
+import { grantForms, type UserRole, userRoles } from '../../../proto/objects/access.ts';
 import { newTokenSecret } from '../../../proto/pki/credentials.ts';
 import { dockerContext } from '../../../proto/pki/docker-context.ts';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
@@ -27,7 +27,6 @@ type UpdateFlags = { role?: UserRole; allStacks?: boolean } & Partial<
   Record<`${'stack' | 'grant'}${'Add' | 'Rm'}`, string[]>
 >;
 
-const grantHelp = [...hostGrants, ...sharedKinds.map((kind) => `${kind}:NAME`)].join(', ');
 const roleOption = () => new Option('--role <role>', 'role of the user').choices(userRoles);
 const pathOf = (name: string, verb: string) => `/users/${encodeURIComponent(name)}/${verb}`;
 
@@ -38,7 +37,7 @@ export function addUserCommands(program: Command, context: Context): void {
   )
     .addOption(roleOption().makeOptionMandatory())
     .option('--stack <name...>', 'limit the user to these stacks (default: all)')
-    .option('--grant <grant>', `extra permission for the deploy role: ${grantHelp}`, collect)
+    .option('--grant <grant>', `extra permission for the deploy role: ${grantForms}`, collect)
     .action(
       (Name: string, flags: CertificateFlags & { role: UserRole; stack?: string[]; grant?: string[] }) => {
         const rights = { Name, Role: flags.role, Stacks: flags.stack, Grants: flags.grant };
@@ -58,7 +57,7 @@ export function addUserCommands(program: Command, context: Context): void {
     .option('--stack-add <name>', 'add a stack; a user who had all stacks then has only this stack', collect)
     .option('--stack-rm <name>', 'remove a stack', collect)
     .addOption(new Option('--all-stacks', 'allow all stacks').conflicts(['stackAdd', 'stackRm']))
-    .option('--grant-add <grant>', grantHelp, collect)
+    .option('--grant-add <grant>', grantForms, collect)
     .option('--grant-rm <grant>', 'remove a grant', collect)
     .action((name: string, flags: UpdateFlags) => update(context, name, flags));
   listOptions(user.command('ls').alias('list').description('list users')).action(

@@ -1,4 +1,5 @@
 /** The one adapter for Docker Compose, which reads the files of a project and builds its images. Only a build needs an engine. */
+
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
@@ -9,6 +10,7 @@ import {
   type ProjectService,
   withoutEscapes,
 } from '../../../proto/compose/project/project.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { readTextFile } from '../../client/text-files.ts';
 import { printNote } from '../../output/output.ts';
@@ -39,7 +41,24 @@ export class ComposePlugin {
   project(services: readonly string[] = []): Project {
     const { project, warnings } = this.#config(this.#projectFlags(), ['--', ...services], this.#input);
     for (const warning of warnings) printNote(warning);
-    return this.#withCreateHostPath(project);
+    return this.#withCertificateSecrets(this.#withCreateHostPath(project));
+  }
+
+  /** Compose leaves out the secrets that no container gets, and doesn't know that a label names some. */
+  #withCertificateSecrets(project: Project): Project {
+    const names = Object.values(project.services).flatMap(({ deploy }) =>
+      serviceOption(deploy?.labels ?? {}, 'route.certificate'),
+    );
+    if (names.length === 0) return project;
+    const { secrets = {} } = this.#config(
+      [...this.#projectFlags(), '--all-resources'],
+      [],
+      this.#input,
+    ).project;
+    const named = Object.entries(secrets).filter(
+      ([key, { name }]) => names.includes(key) || names.includes(name ?? key),
+    );
+    return { ...project, secrets: { ...project.secrets, ...Object.fromEntries(named) } };
   }
 
   /** Compose 2 leaves `create_host_path` out when it is false, and later versions when it is true. */

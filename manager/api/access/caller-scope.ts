@@ -5,6 +5,8 @@ import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { TaskExec } from '../../exec/task-exec.ts';
 import { refusalOfChanges, refusalOfExec } from '../../model/access/change-rights.ts';
 import { seesProblem } from '../../model/access/visibility.ts';
+import type { Change } from '../../model/change.ts';
+import { checkRouteChanges } from '../../routes/change-checks.ts';
 import type { ManagedCluster } from '../api-host.ts';
 import type { RequestScope } from '../http/request.ts';
 import type { AuditTrail, Origin, Outcome } from './audit-trail.ts';
@@ -45,6 +47,10 @@ export class CallerScope implements RequestScope {
   restrict(cluster: ManagedCluster): ManagedCluster {
     const { caller } = this;
     const { store } = cluster;
+    const check = (changes: readonly Change[]): void => {
+      this.require(refusalOfChanges(store, caller, changes));
+      checkRouteChanges(store, changes);
+    };
     return {
       ...cluster,
       store:
@@ -52,12 +58,12 @@ export class CallerScope implements RequestScope {
       commands: this.#commands(cluster),
       problems: () => cluster.problems().filter((problem) => seesProblem(store, caller, problem)),
       preview: (changes) => {
-        this.require(refusalOfChanges(store, caller, changes));
+        check(changes);
         return cluster.preview(changes);
       },
       propose: async (changes) => {
         const origin = await this.#origin;
-        this.require(refusalOfChanges(store, caller, changes));
+        check(changes);
         this.#isRecorded = true;
         return this.#trail.commit(cluster, origin, changes);
       },

@@ -11,6 +11,7 @@ import { type Labels, type ServiceSpec, type Stack, stackLabel } from '../../../
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Change } from '../../model/change.ts';
 import { portAddressWarnings } from '../../model/networks/port-addresses.ts';
+import { routeWarnings } from '../../model/routes/route-checks.ts';
 import type { View } from '../../model/view.ts';
 import { planStack } from '../../stack/plan.ts';
 import { removeStack } from '../../stack/removal.ts';
@@ -162,6 +163,7 @@ function deployPlanner(
       ...named.warnings,
       ...mountWarningsAfter(cluster.store, changes, services),
       ...services.flatMap((spec) => portAddressWarnings(cluster.store, spec)),
+      ...services.flatMap((spec) => routeWarnings(cluster.store, spec)),
     ];
     return { changes, answer: stackSummaryAnswer({ ...named, warnings }) };
   };

@@ -5,7 +5,7 @@ import * as z from 'zod';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { IssuedResponse, UserResponse } from '../../../proto/api/users.ts';
 import { checkStackName } from '../../../proto/compose/compose.ts';
-import { type Caller, hostGrants, sharedKinds, type User, userRoles } from '../../../proto/objects/access.ts';
+import { type Caller, grantForms, type User, userRoles } from '../../../proto/objects/access.ts';
 import type { Cluster } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { signUserCertificate } from '../../ca/user-certificates.ts';
@@ -116,8 +116,10 @@ function checkedRights({ Role, Stacks, Grants }: Omit<Caller, 'Name'>): Omit<Cal
   for (const stack of Stacks) checkStackName(stack);
   const unknown = Grants.find((grant) => !isGrant(grant));
   if (unknown !== undefined) {
-    const all = [...hostGrants, ...sharedKinds.map((kind) => `${kind}:NAME`)];
-    throw invalid(`there is no grant ${JSON.stringify(unknown)}; valid grants are ${all.join(', ')}`);
+    const hint = unknown.startsWith('domain:')
+      ? '. Write a domain in lower case and without a wildcard: domain:example.com includes the names below it'
+      : '';
+    throw invalid(`there is no grant ${JSON.stringify(unknown)}; valid grants are ${grantForms}${hint}`);
   }
   if (Role === 'admin' && Stacks.length > 0)
     throw invalid("an admin can't be limited to stacks: give no stacks, or the role deploy");

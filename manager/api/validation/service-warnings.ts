@@ -3,6 +3,7 @@
 import { engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { portAddressWarnings } from '../../model/networks/port-addresses.ts';
+import { routeWarnings } from '../../model/routes/route-checks.ts';
 import { blockedUpdateWarning } from '../../model/services/blocked-replacement.ts';
 import type { View } from '../../model/view.ts';
 import { isZero } from './fields.ts';
@@ -32,6 +33,7 @@ export function serviceWarnings(view: View, body: unknown, spec: ServiceSpec): s
     ...named,
     ...ignoredSwap(view, spec),
     ...portAddressWarnings(view, spec),
+    ...routeWarnings(view, spec),
     ...(blocked ? [blocked] : []),
   ];
 }

@@ -37,6 +37,7 @@ import { requireStoredImage } from '../../model/images/image-use.ts';
 import { describePortConflict } from '../../model/networks/conflicts.ts';
 import { ingressNetwork } from '../../model/networks/network-attachment.ts';
 import { requirePortAddresses } from '../../model/networks/port-addresses.ts';
+import { checkRouteOptions, requireRouteSupport } from '../../model/routes/route-checks.ts';
 import { checkAutoscale } from '../../model/services/autoscaling.ts';
 import { withoutNumber } from '../../model/services/config-secret-versions.ts';
 import { dependencyCycle, describeCycle } from '../../model/services/dependencies.ts';
@@ -98,6 +99,7 @@ export function checkAllowed(view: View, spec: ServiceSpec): void {
   checkScale(view, spec);
   checkPrivileges(view, spec);
   requirePortAddresses(view, spec);
+  requireRouteSupport(view, spec);
 }
 
 /** A service may have as many replicas as the cluster allows, or as it has already. */
@@ -132,6 +134,7 @@ export function checkServiceShape(spec: ServiceSpec, references: 'by-id' | 'by-n
   readServiceOptions(spec.Labels);
   checkOptionsForMode(spec.Labels, Boolean(spec.Mode.ReplicatedJob ?? spec.Mode.GlobalJob));
   checkBackupOptions(spec.Labels);
+  checkRouteOptions(spec);
   checkAutoscale(spec);
   const task = spec.TaskTemplate;
   checkResources(task);

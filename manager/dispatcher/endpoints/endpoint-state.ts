@@ -32,6 +32,7 @@ import { expand } from '../../../proto/syntax/template.ts';
 import { clusterAttachments, ingressNetwork } from '../../model/networks/network-attachment.ts';
 import { whyNewPortFails } from '../../model/networks/node-obstacles.ts';
 import type { View } from '../../model/view.ts';
+import { withRoutePorts } from './route-ports.ts';
 import { withTrafficWeights } from './traffic-split.ts';
 
 /** Ethernet's usual 1500 bytes minus the 50 of vxlan's headers. */
@@ -185,7 +186,7 @@ export function serviceStateOf(view: View, id: ServiceId): OverlayService | unde
     })),
     ports: ports.filter(({ address }) => address === undefined),
     ...(bound.length > 0 ? { bound_ports: bound } : {}),
-    endpoints: withTrafficWeights(view, service, endpoints).sort((a, b) =>
+    endpoints: withTrafficWeights(view, service, withRoutePorts(view, service, endpoints)).sort((a, b) =>
       (a.task_id ?? '') < (b.task_id ?? '') ? -1 : 1,
     ),
     options: Object.fromEntries(Object.entries(Spec.Labels).filter(([key]) => key.startsWith(optionPrefix))),

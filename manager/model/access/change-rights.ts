@@ -22,6 +22,7 @@ import { type AnyObject, type Kind, nameOf, tables } from '../tables.ts';
 import type { View } from '../view.ts';
 import { hostAccessOfNetwork, hostAccessOfService, type Need } from './grants.ts';
 import { grantFor, hasStack, outsideOfStacks, stackOf, stackOfName } from './ownership.ts';
+import { refusalOfSharedHost, routeNeeds } from './route-grants.ts';
 import { refusalOfNames } from './service-names.ts';
 import { volumeNeeds } from './volume-rights.ts';
 
@@ -106,10 +107,11 @@ function refusalOfChange(
     const { Spec } = after as Service;
     const present = (before as Service | undefined)?.Spec;
     return (
-      refusalOfService(view, caller, Spec) ??
+      refusalOfService(view, caller, Spec, all) ??
       // Otherwise a user could take over an admin's service, with its name and traffic, by removing what needs the grant.
       (present && missingGrant(caller, `service ${name}`, needsOf(view, caller, present))) ??
       refusalOfNames(view, caller, { present, spec: Spec, changes: all }) ??
+      refusalOfSharedHost(view, caller, present, Spec) ??
       refusalOfImage(view, caller, Spec) ??
       refusalOfCredentials(before as Service | undefined, Spec)
     );
@@ -128,12 +130,17 @@ function refusalOfName(view: View, caller: Caller, kind: Kind, name: string): st
   return `user ${caller.Name} may only create objects whose names begin with the name of their stack: call ${kind} ${name} ${caller.Stacks[0]}_${name}`;
 }
 
-function refusalOfService(view: View, caller: Caller, spec: ServiceSpec): string | undefined {
+function refusalOfService(
+  view: View,
+  caller: Caller,
+  spec: ServiceSpec,
+  all: readonly Change[],
+): string | undefined {
   const { ContainerSpec } = spec.TaskTemplate;
   const labelled = ContainerSpec.Labels?.[stackLabel];
   if (labelled && !hasStack(caller, labelled))
     return outsideOfStacks(caller, `the containers of service ${spec.Name}`, labelled);
-  return missingGrant(caller, `service ${spec.Name}`, needsOf(view, caller, spec));
+  return missingGrant(caller, `service ${spec.Name}`, needsOf(view, caller, spec, all));
 }
 
 /** An image that the cluster keeps is the caller's if one of the caller's stacks has pushed it, or has been given it. */
@@ -162,7 +169,7 @@ function refusalOfCredentials(before: Service | undefined, spec: ServiceSpec): s
 }
 
 /** The grants for the hosts, and for objects of others that a service uses. */
-function needsOf(view: View, caller: Caller, spec: ServiceSpec): Need[] {
+function needsOf(view: View, caller: Caller, spec: ServiceSpec, all: readonly Change[] = []): Need[] {
   const objects = referencesOf(spec).flatMap(({ kind, target }): Need[] => {
     const object = kind === 'network' ? networkOfTarget(view, target) : view.get(kind, target as never);
     // One that does not exist yet is created by the same changes, and checked with them.
@@ -171,5 +178,10 @@ function needsOf(view: View, caller: Caller, spec: ServiceSpec): Need[] {
   });
   if (caller.Stacks.length > 0 && spec.TaskTemplate.Networks?.some(({ Target }) => Target === 'bridge'))
     objects.push([grantFor('network', 'bridge'), 'uses the engines’ network bridge']);
-  return [...hostAccessOfService(view, spec), ...objects, ...volumeNeeds(view, caller, spec)];
+  return [
+    ...hostAccessOfService(view, spec),
+    ...objects,
+    ...volumeNeeds(view, caller, spec),
+    ...routeNeeds(view, caller, spec, all),
+  ];
 }

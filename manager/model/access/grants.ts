@@ -1,15 +1,18 @@
 /** Grants: what a user with the role `deploy` may do beyond the own stacks, and which of them a spec needs. */
+
 import { hostGrants, sharedKinds } from '../../../proto/objects/access.ts';
 import { daemonPortsLabel } from '../../../proto/objects/node-labels.ts';
 import type { Mount, NetworkSpec, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { usualHostPorts } from '../../../proto/options/ports.ts';
 import { grantsFor, privilegesOf } from '../../../proto/options/privilege-grants.ts';
+import { parseHostName } from '../../../proto/routes/route.ts';
 import type { View } from '../view.ts';
 
 type HostGrant = (typeof hostGrants)[number];
 
 export function isGrant(text: string): boolean {
-  const kind = /^(\w+):\S+$/.exec(text)?.[1];
+  const [, kind, name = ''] = /^(\w+):(\S+)$/.exec(text) ?? [];
+  if (kind === 'domain') return parseHostName(name) === name;
   return hostGrants.some((grant) => grant === text) || sharedKinds.some((shared) => shared === kind);
 }
 

@@ -1,5 +1,6 @@
 /** The verbs of `shoal compose`, with the real Compose and a daemon with simulated containers. */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: these are variables of compose files
+
 import assert from 'node:assert/strict';
 import { mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,6 +10,7 @@ import type { ListedTask } from '../../../cli/output/task-table.ts';
 import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { testImage } from '../../manager/images/test-image.ts';
+import { certificateFor } from '../../manager/routes/test-certificates.ts';
 import { TestDaemon } from '../clusters/daemon.ts';
 import { composeFolder, composeProgram, dockerFolder, needsCompose } from './plugin.ts';
 import { ProjectFolder, shoalCompose } from './project-folder.ts';
@@ -76,6 +78,21 @@ describe('shoal compose', function () {
     assert.deepEqual(Spec.TaskTemplate.ContainerSpec.Env, ['MORE=1', 'WORD=from env']);
     assert.doesNotMatch(JSON.stringify(await client.get('/stacks/myshop')) + plan.stdout, /hunter/);
     assert.equal(await out('up -d'), 'Nothing to change.');
+  });
+
+  it('deploys a secret that only the label for certificates names', async () => {
+    const { chain, key } = certificateFor(['a.example.com']);
+    const labels = { 'shoal.route': 'a.example.com=80', 'shoal.route.certificate': 'tls' };
+    project = new ProjectFolder('site', {
+      'tls.pem': chain + key,
+      'compose.yaml': {
+        services: { web: { image: 'web', deploy: { labels } } },
+        secrets: { tls: { file: 'tls.pem' }, unused: { file: 'tls.pem' } },
+      },
+    });
+    const plan = await out('up --dry-run');
+    assert.match(plan, /site_tls/);
+    assert.doesNotMatch(plan, /site_unused/);
   });
 
   it('reads variables and finds the project directory as Compose does', () => {

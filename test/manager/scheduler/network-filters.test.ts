@@ -121,6 +121,23 @@ describe('scheduler: data planes', () => {
     assert.deepEqual(places(world, 'web'), ['d1', 'd1']);
   });
 
+  it('tasks of a service with routes run only where HAProxy can reach them, or the reason is reported', () => {
+    const proxy = vxlan('p1', { [dataPlaneLabel]: 'proxy', [dataPlaneMissingLabel]: 'no vxlan' });
+    const world = new World()
+      .node('d1', stock)
+      .node('p1', proxy)
+      .network('ingress', 'overlay', { Ingress: true });
+    world
+      .service('web', { Labels: { 'shoal.route': 'a.example.com=80' } })
+      .waiting('web', 2, attached('ingress'));
+    run(world);
+    const reason = world.task('web.1').Status.Err ?? '';
+    assert.match(reason, /has routes \(label shoal\.route\), and 1 node has no shoald/);
+    assert.match(reason, /and 1 node has no networks between hosts \(no vxlan\)/);
+    run(world.node('v1', vxlan('v1')));
+    assert.deepEqual(places(world, 'web'), ['v1', 'v1']);
+  });
+
   it('nodes with a proxy run published services when no node has a mesh or with ingress=local; never UDP', () => {
     const published = (PublishedPort: number) => [{ TargetPort: 80, PublishedPort }];
     const words = 'shoald runs with --data-plane proxy';

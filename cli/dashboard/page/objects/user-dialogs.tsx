@@ -1,7 +1,7 @@
 /** Creates, changes and renews users. */
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { IssuedResponse, UserResponse } from '../../../../proto/api/users.ts';
-import { type Caller, hostGrants, sharedKinds, type UserRole } from '../../../../proto/objects/access.ts';
+import { type Caller, grantForms, type UserRole } from '../../../../proto/objects/access.ts';
 import { dockerContext } from '../../../../proto/pki/docker-context.ts';
 import { Dialog, openDialog } from '../actions/dialog.tsx';
 import { call } from '../data/api.ts';
@@ -18,7 +18,6 @@ const roles: readonly (readonly [UserRole, string])[] = [
   ['deploy', 'deploy: also changes stacks and runs commands'],
   ['admin', 'admin: does everything'],
 ];
-const grantNames = [...hostGrants, ...sharedKinds.map((kind) => `${kind}:NAME`)].join(', ');
 const pathOf = (name: string, verb: string) => `/users/${encodeURIComponent(name)}/${verb}`;
 
 /** "All stacks" is a choice of its own, so that a field left empty never gives access to everything. */
@@ -49,7 +48,7 @@ function useRights(start?: Rights) {
         <div>
           <OptionalField label="Grants" hint="none" value={grants} onInput={setGrants} />
           <small>
-            {grantNames}. With bind-mounts, docker-socket, engine or privileges, a user can become an admin.
+            {grantForms}. With bind-mounts, docker-socket, engine or privileges, a user can become an admin.
           </small>
         </div>
       )}

@@ -1,0 +1,58 @@
+/** Checks the routes of a user who is limited to stacks: their domains, their neighbours and their certificates. */
+import type { Caller } from '../../../proto/objects/access.ts';
+import { type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
+import { routeName, routesOf } from '../../../proto/routes/route.ts';
+import type { Change } from '../change.ts';
+import { certificateSecrets } from '../routes/certificate-secrets.ts';
+import type { View } from '../view.ts';
+import type { Need } from './grants.ts';
+import { grantFor, hasStack, stackOf } from './ownership.ts';
+
+/** The grant `domain:example.com` is for that name and for all names below it. `changes` are made together with the spec. */
+export function routeNeeds(
+  view: View,
+  caller: Caller,
+  spec: ServiceSpec,
+  changes: readonly Change[],
+): Need[] {
+  if (caller.Stacks.length === 0) return [];
+  const domains = caller.Grants.flatMap((grant) => /^domain:(.*)$/.exec(grant)?.[1] ?? []);
+  const hosts = [...new Set(routesOf(spec.Labels).map(({ host }) => host))].filter(
+    (host) => !domains.some((domain) => host === domain || host.endsWith(`.${domain}`)),
+  );
+  const created = changes.flatMap((one) =>
+    one.op === 'create' && one.kind === 'secret' ? [one.object.Spec.Name] : [],
+  );
+  const secrets = certificateSecrets(view, spec.Labels).flatMap(({ name, secret }) =>
+    !secret ||
+    created.includes(`${spec.Labels[stackLabel]}_${name}`) ||
+    hasStack(caller, stackOf(view, 'secret', secret))
+      ? []
+      : [secret.Spec.Name],
+  );
+  return [
+    ...hosts.map((host): Need => [`domain:${host}`, `has a route for ${host}`]),
+    ...secrets.map(
+      (name): Need => [grantFor('secret', name), `uses secret ${name} from outside of its stack`],
+    ),
+  ];
+}
+
+/** A path would get the requests and cookies of the other stack's site. What an admin has set may stay. */
+export function refusalOfSharedHost(
+  view: View,
+  caller: Caller,
+  present: ServiceSpec | undefined,
+  spec: ServiceSpec,
+): string | undefined {
+  const kept = new Set(routesOf(present?.Labels ?? {}).map(routeName));
+  const shared = routesOf(spec.Labels).find(
+    (route) =>
+      !kept.has(routeName(route)) &&
+      view
+        .find('service', 'routeHost', route.host)
+        .some((one) => !hasStack(caller, stackOf(view, 'service', one))),
+  );
+  if (shared === undefined) return undefined;
+  return `user ${caller.Name} may not give service ${spec.Name} the route ${routeName(shared)}, because a service outside of the user’s stacks has a route for ${shared.host}. Choose another host name, or ask an admin to set it`;
+}

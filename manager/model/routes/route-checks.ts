@@ -1,0 +1,73 @@
+/** What keeps a service from having the routes that it asks for, in words. Pure. */
+import { nodeName } from '../../../proto/objects/node.ts';
+import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import { optionLabel } from '../../../proto/options/service-options.ts';
+import { hasRoutes, routeLabel, routeName, routesOf } from '../../../proto/routes/route.ts';
+import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { canStore } from '../feature-version.ts';
+import type { View } from '../view.ts';
+import { chosenRouteServers, whyCannotServeRoutes } from './route-servers.ts';
+
+/** Throws 'invalid-argument' when the rest of the spec doesn't go with its routes. */
+export function checkRouteOptions(spec: ServiceSpec): void {
+  const refuse = (label: string, why: string): never => {
+    throw new ShoalError('invalid-argument', `ServiceSpec.Labels: ${label} ${why}`);
+  };
+  if (!hasRoutes(spec)) {
+    const label = optionLabel('route.certificate');
+    if (label in spec.Labels) refuse(label, `has no effect without a route (${routeLabel})`);
+    return;
+  }
+  if (spec.Mode.ReplicatedJob ?? spec.Mode.GlobalJob)
+    refuse(routeLabel, 'is for services that keep running, not for jobs');
+  const network = spec.TaskTemplate.Networks?.find(({ Target }) => Target === 'host' || Target === 'none');
+  if (network)
+    refuse(
+      routeLabel,
+      `needs the ingress network, which a task on the network ${network.Target} can't join: remove one of the two`,
+    );
+}
+
+/** Managers of earlier feature versions ignore routes, and any manager may become the leader. */
+export function requireRouteSupport(view: View, spec: ServiceSpec): void {
+  if (!hasRoutes(spec) || canStore(view, 'certificate')) return;
+  throw new ShoalError(
+    'failed-precondition',
+    `service ${spec.Name} can't have routes until all managers run Shoal 0.3.0 or newer: upgrade the managers (docs/upgrade.md)`,
+  );
+}
+
+/** The claims of a spec's routes; see store/exclusive-claims.ts. */
+export function routeClaims({ Labels }: Pick<ServiceSpec, 'Labels'>): string[] {
+  return routesOf(Labels).map((route) => `route ${routeName(route)}`);
+}
+
+export function describeTakenRoute(claim: string, holder: string): string {
+  return `${claim} already belongs to service ${holder}: remove it there, or choose another host name or path`;
+}
+
+/** Describes a route of `spec` that another service than `self` has. */
+export function describeRouteConflict(view: View, spec: ServiceSpec, self: string): string | undefined {
+  const isOther = (claim: string) => (view.claims.holder(claim)?.id ?? self) !== self;
+  const claim = routeClaims(spec).find(isOther);
+  const holder = claim && view.get('service', view.claims.holder(claim)!.id as never);
+  return holder ? describeTakenRoute(claim, holder.Spec.Name) : undefined;
+}
+
+/** Warnings about `spec` before it is stored. They also reach users of the docker CLI. */
+export function routeWarnings(view: View, spec: ServiceSpec): string[] {
+  if (!hasRoutes(spec)) {
+    if (!hasRoutes(spec.TaskTemplate.ContainerSpec)) return [];
+    return [
+      `service ${spec.Name}: ${routeLabel} has no effect as a label of containers; in a compose file, put it under deploy.labels`,
+    ];
+  }
+  const chosen = chosenRouteServers(view);
+  if (chosen.some((node) => whyCannotServeRoutes(node) === undefined)) return [];
+  const [first] = chosen;
+  const why = first
+    ? `node ${nodeName(first)} can't, because ${whyCannotServeRoutes(first)}`
+    : `all have the label ${servesRoutesLabel}=false`;
+  return [`service ${spec.Name}: no node serves its routes; ${why}`];
+}

@@ -1,0 +1,85 @@
+/**
+ * Checks what a user's changes would do to routes. In: the changes of one entry, from whichever request. Out: an error when
+ * they would take a route's certificate or ports away, or name a certificate that is of no use.
+ */
+import { isIngressPort } from '../../proto/networks/published-ports.ts';
+import type { Service, ServiceSpec } from '../../proto/objects/objects.ts';
+import { optionLabel } from '../../proto/options/service-options.ts';
+import { hasRoutes } from '../../proto/routes/route.ts';
+import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
+import { ShoalError } from '../../proto/runtime/errors.ts';
+import type { Change } from '../model/change.ts';
+import { certificateSecrets } from '../model/routes/certificate-secrets.ts';
+import type { View } from '../model/view.ts';
+import { SpeculativeView } from '../store/speculative-view.ts';
+import { ownCertificatesOf } from './own-certificates.ts';
+
+export function checkRouteChanges(before: View, changes: readonly Change[]): void {
+  const changed = changes.flatMap((change) =>
+    change.kind === 'service' && 'object' in change ? [change.object] : [],
+  );
+  const secretUsers = changes.flatMap((change) => {
+    const secret =
+      change.kind === 'secret'
+        ? before.get('secret', 'object' in change ? change.object.ID : change.id)
+        : undefined;
+    return secret ? before.find('service', 'certificateSecret', secret.Spec.Name) : [];
+  });
+  const ids = [
+    ...changed.filter(({ Spec }) => hasRoutes(Spec) || routePortsOf(Spec).length > 0),
+    ...secretUsers,
+  ].map(({ ID }) => ID);
+  if (ids.length === 0) return;
+  const after = new SpeculativeView(before);
+  // The store refuses them too, with its own message.
+  if (!after.apply({ now: 0, changes }).ok) return;
+  for (const id of new Set(ids)) {
+    const [present, service] = [before.get('service', id), after.get('service', id)];
+    if (service === undefined) continue;
+    checkPorts(after, present, service);
+    checkCertificates({ before, after }, present, service);
+  }
+}
+
+function routePortsOf(spec: ServiceSpec | undefined): number[] {
+  return (spec?.EndpointSpec?.Ports ?? [])
+    .filter((port) => isIngressPort(port) && (port.Protocol ?? 'tcp') === 'tcp')
+    .map(({ PublishedPort = 0 }) => PublishedPort)
+    .filter((port) => port === httpPort || port === httpsPort);
+}
+
+/** The other order is allowed, so that users can prepare routes while their own proxy still has the ports. */
+function checkPorts(after: View, present: Service | undefined, { Spec }: Service): void {
+  const port = routePortsOf(Spec).find((one) => !routePortsOf(present?.Spec).includes(one));
+  const [routed] = port === undefined ? [] : after.find('service', 'routes', 'true');
+  if (routed === undefined) return;
+  throw new ShoalError(
+    'invalid-argument',
+    `service ${Spec.Name} can't publish port ${port}, because the nodes serve routes on it ("shoal route ls" lists them): use a route in place of the port, or publish another one`,
+  );
+}
+
+/** A fault that the service has already doesn't hold up other changes. */
+function checkCertificates(
+  { before, after }: { readonly before: View; readonly after: View },
+  present: Service | undefined,
+  { Spec }: Service,
+): void {
+  const label = optionLabel('route.certificate');
+  const used =
+    present && present.Spec.Labels[label] === Spec.Labels[label]
+      ? certificateSecrets(before, Spec.Labels)
+      : [];
+  const removed = used.find(
+    ({ secret }) => secret && after.find('secret', 'name', secret.Spec.Name).length === 0,
+  );
+  if (removed?.secret) {
+    throw new ShoalError(
+      'in-use',
+      `secret ${removed.secret.Spec.Name} has the certificate for the routes of service ${Spec.Name}: remove or update that service first`,
+    );
+  }
+  const { fault } = ownCertificatesOf(after, Spec);
+  if (fault === undefined || (present && fault === ownCertificatesOf(before, present.Spec).fault)) return;
+  throw new ShoalError('invalid-argument', `service ${Spec.Name}: ${label}: ${fault}`);
+}

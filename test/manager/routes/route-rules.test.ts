@@ -1,0 +1,249 @@
+/** What the API accepts as routes, and from whom. */
+import assert from 'node:assert/strict';
+import { createPrivateKey } from 'node:crypto';
+import { serviceStateOf } from '../../../manager/dispatcher/endpoints/endpoint-state.ts';
+import { dirtyTest } from '../../../manager/model/services/dirty-task.ts';
+import { asId } from '../../../proto/objects/ids.ts';
+import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
+import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
+import { base64, labelsOf, serviceSpec, succeeds, TwoStacks } from '../api/access/two-stacks.ts';
+import { type Answer, type TestApi, testNode, testTask } from '../api/host.ts';
+import { certificateFor, type PemFiles } from './test-certificates.ts';
+
+function routed(
+  name: string,
+  route: string | undefined,
+  { stack, secrets, Image = 'nginx' }: { stack?: string; secrets?: string; Image?: string } = {},
+) {
+  const spec = serviceSpec(name, stack, { Image });
+  const more = {
+    ...(route && { 'shoal.route': route }),
+    ...(secrets && { 'shoal.route.certificate': secrets }),
+  };
+  return { ...spec, Labels: { ...spec.Labels, ...more } };
+}
+
+async function refused(request: Promise<Answer>, message: RegExp): Promise<void> {
+  const answer = await request;
+  assert.ok(answer.status >= 400 && answer.status < 500, `${answer.status} ${answer.text}`);
+  assert.match(answer.json.message, message);
+}
+
+describe('api: routes of services', () => {
+  let cluster: TwoStacks;
+  let api: TestApi;
+  let shop: PemFiles;
+  let other: PemFiles;
+  before(() => {
+    shop = certificateFor(['*.example.com']);
+    other = certificateFor(['other.example.org']);
+  });
+  beforeEach(async () => {
+    cluster = await TwoStacks.start();
+    api = cluster.local;
+    await api.post('/networks/create', { Name: 'ingress', Driver: 'overlay', Ingress: true });
+  });
+  afterEach(() => cluster.close());
+
+  const create = (spec: object, client = api) => client.post('/services/create', spec);
+  const update = (spec: { Name: string }, client = api) =>
+    client.post(`/services/${spec.Name}/update?version=${cluster.service(spec.Name).Version.Index}`, spec);
+  const secret = (Name: string, text: string, stack?: string) =>
+    succeeds(api.post('/secrets/create', { Name, Data: base64(text), Labels: labelsOf(stack) }));
+  const deploy = (stack: string, Services: object[], Secrets: object[] = [], client = api) =>
+    client.put(`/stacks/${stack}`, {
+      Source: 'x',
+      Prune: true,
+      Compiled: { Services, Secrets, Networks: [], Configs: [] },
+    });
+  function addServer() {
+    const node = testNode(asId('edge'), 'edge', 'worker');
+    node.Description.Engine.Labels = {
+      [engineIdLabel]: 'e',
+      [dataPlaneLabel]: 'vxlan',
+      [capabilitiesLabel]: 'routes',
+    };
+    cluster.host.apply([{ op: 'create', kind: 'node', object: node }]);
+    return node;
+  }
+
+  const web = routed('web', 'a.example.com=80');
+  for (const [what, spec, message] of [
+    [
+      'an invalid entry',
+      routed('web', 'a.example.com=80,b example.com=80'),
+      /shoal\.route: "b example\.com=80" has an invalid host/,
+    ],
+    ['a route twice', routed('web', 'a.example.com=80,A.example.com/=81'), /a\.example\.com is there twice/],
+    ['an empty list', routed('web', ' , '), /must be HOST\[\/PATH\]=PORT/],
+    ['a job', { ...web, Mode: { GlobalJob: {} } }, /not for jobs/],
+    [
+      'the host’s network',
+      { ...web, TaskTemplate: { ...web.TaskTemplate, Networks: [{ Target: 'host' }] } },
+      /network host/,
+    ],
+    [
+      'a certificate without a route',
+      routed('web', undefined, { secrets: 'tls' }),
+      /no effect without a route/,
+    ],
+    ['a missing secret', routed('web', 'a.example.com=80', { secrets: 'tls' }), /secret tls not found/],
+    [
+      'a key in place of a name',
+      routed('web', 'a.example.com=80', { secrets: '-----BEGIN X' }),
+      /names of secrets, separated by commas$/,
+    ],
+  ] as const) {
+    it(`refuses ${what}`, () => refused(create(spec), message));
+  }
+
+  it('refuses routes while a manager of 0.2.0 may become the leader', async () => {
+    const { store } = cluster.host;
+    cluster.host.apply([
+      { op: 'update', kind: 'cluster', object: { ...store.cluster()!, FeatureVersion: 1 } },
+    ]);
+    await refused(create(web), /until all managers run Shoal 0\.3\.0/);
+  });
+
+  it('warns when no node can serve, and about a label on the containers', async () => {
+    assert.deepEqual((await create(web)).json.Warnings, [
+      "service web: no node serves its routes; node m1 can't, because it has no networks between hosts",
+    ]);
+    addServer();
+    assert.equal((await create(routed('api', 'b.example.com=80'))).json.Warnings, undefined);
+    const misplaced = serviceSpec('app', undefined, { Labels: { 'shoal.route': 'c.example.com=80' } });
+    assert.match((await create(misplaced)).json.Warnings[0], /put it under deploy\.labels/);
+  });
+
+  it('gives a host and path to one of two services that ask at once, and to the next when it is released', async () => {
+    const names = ['one', 'two'];
+    const answers = await Promise.all(names.map((name) => create(routed(name, 'A.example.com/api=80'))));
+    const winner = answers.findIndex(({ status }) => status === 201);
+    assert.match(
+      answers[1 - winner]!.json.message,
+      new RegExp(`route a\\.example\\.com/api already belongs to service ${names[winner]}`),
+    );
+    await succeeds(create(web));
+    await succeeds(update(routed(names[winner]!, undefined)));
+    await succeeds(update(routed('web', 'a.example.com/api=80')));
+    await refused(
+      api.post(
+        `/services/${names[winner]}/update?rollback=previous&version=${cluster.service(names[winner]!).Version.Index}`,
+        routed(names[winner]!, undefined),
+      ),
+      /already belongs to service web/,
+    );
+  });
+
+  it('lets one deploy move a route between services, but not give it to two', async () => {
+    const of = (name: string, route?: string) => routed(`blog_${name}`, route, { stack: 'blog' });
+    await succeeds(deploy('blog', [of('a', 'a.example.com=80'), of('b')]));
+    await succeeds(deploy('blog', [of('b', 'a.example.com=80'), of('a')]));
+    await succeeds(deploy('blog', [of('c', 'a.example.com=80')]));
+    await refused(
+      deploy('blog', [of('c', 'a.example.com=80'), of('d', 'a.example.com=80')]),
+      /already belongs to service blog_c/,
+    );
+  });
+
+  it('keeps ports 80 and 443 for routes, unless a service had them first', async () => {
+    const proxy = (...ports: number[]) => ({
+      ...routed('proxy', undefined),
+      EndpointSpec: { Ports: ports.map((port) => ({ TargetPort: port, PublishedPort: port })) },
+    });
+    await succeeds(create(proxy(80)));
+    await succeeds(create(web));
+    await succeeds(update(proxy(80, 8080)));
+    await refused(update(proxy(80, 443)), /can't publish port 443, because the nodes serve routes on it/);
+  });
+
+  it('replaces tasks for the first route only, and keeps their port while they wait for an update', async () => {
+    const { store } = cluster.host;
+    const NodeID = addServer().ID;
+    await succeeds(create(routed('web', undefined)));
+    const { ID } = cluster.service('web');
+    const plain = testTask(cluster.host, ID);
+    await succeeds(update(web));
+    const NetworksAttachments = [
+      { NetworkID: store.find('network', 'name', 'ingress')[0]!.ID, Addresses: ['10.0.0.5/24'] },
+    ];
+    const task = testTask(cluster.host, ID, { NodeID, NetworksAttachments });
+    cluster.host.apply([{ op: 'create', kind: 'task', object: task }]);
+    const ports = () => serviceStateOf(store, ID)?.endpoints?.[0]?.route_ports;
+    await succeeds(update(routed('web', 'a.example.com=81,b.example.com=81')));
+    assert.deepEqual([plain, task].map(dirtyTest(store, cluster.service('web'))), [true, false]);
+    assert.equal(ports(), undefined);
+    await succeeds(
+      update(routed('web', 'a.example.com=82,b.example.com=81,c.example.com=82', { Image: 'next' })),
+    );
+    assert.deepEqual(ports(), { 'a.example.com': 81 });
+  });
+
+  it('says why secrets give no certificate, without their content', async () => {
+    const locked = createPrivateKey(shop.key).export({
+      type: 'pkcs8',
+      format: 'pem',
+      cipher: 'aes-128-cbc',
+      passphrase: 'x',
+    });
+    const cases = [
+      ['password', /in secret s0, there is no certificate in PEM format$/],
+      [shop.chain, /there is no private key/],
+      [shop.chain + other.key, /the private key belongs to another certificate$/],
+      [shop.chain + locked, /has a passphrase/],
+      [shop.chain.replace(/^M.*\n/m, '') + shop.key, /a certificate is damaged$/],
+      [
+        other.chain + other.key,
+        /the certificate in secret s5 is for other\.example\.org, not for a\.example\.com$/,
+      ],
+    ] as const;
+    for (const [at, [text, message]] of cases.entries()) {
+      await secret(`s${at}`, text);
+      await refused(create(routed('web', 'a.example.com=80', { secrets: `s${at}` })), message);
+    }
+  });
+
+  it('protects the secrets of a certificate from removal and from wrong versions', async () => {
+    const inBlog = (Name: string, text: string) => ({ Name, Labels: labelsOf('blog'), Data: base64(text) });
+    const blog = routed('blog_web', 'a.example.com=80', { stack: 'blog', secrets: 'chain,key' });
+    const deployWith = ({ chain, key }: PemFiles) =>
+      deploy('blog', [blog], [inBlog('blog_chain', chain), inBlog('blog_key', key)]);
+    await succeeds(deployWith(shop));
+    await refused(api.delete('/secrets/blog_key'), /has the certificate for the routes of service blog_web/);
+    await refused(
+      api.post('/secrets/blog_key/versions', { Data: base64(other.key) }),
+      /belongs to another certificate/,
+    );
+    await succeeds(deployWith(certificateFor(['a.example.com'])));
+    await succeeds(create(routed('api', 'a.example.com/api=80', { secrets: 'blog_chain,blog_key' })));
+    await refused(api.delete('/stacks/blog'), /routes of service api/);
+    await succeeds(api.delete('/services/api'));
+    await succeeds(api.delete('/stacks/blog'));
+  });
+
+  it('needs a grant for the domain from a user who is limited to stacks', async () => {
+    const user = await cluster.user({ Stacks: ['shop'], Grants: ['domain:shop.example.com'] });
+    const own = (route: string) => routed('shop_api', route, { stack: 'shop' });
+    await refused(
+      create(own('myshop.example.com=80'), user),
+      /has a route for myshop\.example\.com; .* --grant-add domain:myshop\.example\.com$/,
+    );
+    await succeeds(create(own('shop.example.com=80,www.shop.example.com=80'), user));
+    await refused(update(own('example.com=80'), user), /--grant-add domain:example\.com$/);
+  });
+
+  it('keeps such a user from the hosts and certificates of others', async () => {
+    const user = await cluster.user({ Stacks: ['shop'], Grants: ['domain:example.com'] });
+    const own = (route: string, secrets = '') => routed('shop_api', route, { stack: 'shop', secrets });
+    await succeeds(create(routed('bank_site', 'bank.example.com=80', { stack: 'bank' })));
+    await refused(
+      create(own('bank.example.com/login=80'), user),
+      /a service outside of the user’s stacks has a route for bank\.example\.com/,
+    );
+    await secret('tls', shop.chain + shop.key);
+    await refused(create(own('a.example.com=80', 'tls'), user), /--grant-add secret:tls$/);
+    const ownSecret = { Name: 'shop_tls', Labels: labelsOf('shop'), Data: base64(shop.chain + shop.key) };
+    await succeeds(deploy('shop', [own('a.example.com=80', 'tls')], [ownSecret], user));
+    await refused(user.delete('/secrets/shop_tls'), /has the certificate/);
+  });
+});

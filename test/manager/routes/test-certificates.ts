@@ -1,0 +1,47 @@
+/** Certificates for host names, made by openssl as users make them. */
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+
+export interface PemFiles {
+  /** The leaf, and then its issuer. */
+  readonly chain: string;
+  readonly key: string;
+}
+
+export function certificateFor(names: readonly string[], days = 90): PemFiles {
+  const cwd = mkdtempSync(join(tmpdir(), 'shoal-certificate-'));
+  const create = (name: string, ...more: string[]) =>
+    execFileSync(
+      'openssl',
+      [
+        'req',
+        '-x509',
+        '-newkey',
+        'ec',
+        '-pkeyopt',
+        'ec_paramgen_curve:P-256',
+        '-nodes',
+        '-days',
+        String(days),
+      ].concat(['-subj', `/CN=${name}`, '-keyout', `${name}.key`, '-out', `${name}.pem`], more),
+      { cwd, stdio: 'pipe' },
+    );
+  const read = (name: string) => readFileSync(join(cwd, name), 'utf8');
+  try {
+    create('issuer');
+    create(
+      'leaf',
+      '-CA',
+      'issuer.pem',
+      '-CAkey',
+      'issuer.key',
+      '-addext',
+      `subjectAltName=${names.map((name) => `DNS:${name}`)}`,
+    );
+    return { chain: read('leaf.pem') + read('issuer.pem'), key: read('leaf.key') };
+  } finally {
+    rmSync(cwd, { recursive: true });
+  }
+}

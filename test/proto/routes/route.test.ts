@@ -1,0 +1,115 @@
+import assert from 'node:assert/strict';
+import fc from 'fast-check';
+import { formatRoutes, parseRoute, routesOf } from '../../../proto/routes/route.ts';
+import {
+  agreedAcmeSettings,
+  checkRouteSettings,
+  defaultAcmeDirectory,
+  isPrivateName,
+  trustedProxiesOf,
+} from '../../../proto/routes/settings.ts';
+
+describe('the syntax of routes', () => {
+  for (const [text, normal] of [
+    ['shop.example.com=3000', 'shop.example.com=3000'],
+    ['Shop.Example.COM.=80', 'shop.example.com=80'],
+    ['shop.example.com/=80', 'shop.example.com=80'],
+    ['shop.example.com/API/v1.2/=80', 'shop.example.com/API/v1.2=80'],
+    ['shop.example.com/.well-known/matrix=80', 'shop.example.com/.well-known/matrix=80'],
+    ['bücher.example=65535', 'xn--bcher-kva.example=65535'],
+    ['localhost=1', 'localhost=1'],
+  ] as const) {
+    it(`reads ${text}`, () => assert.equal(formatRoutes(routesOf({ 'shoal.route': text })), normal));
+  }
+
+  for (const [text, fault] of [
+    ['shop.example.com', /lacks the port .* shop\.example\.com=3000/],
+    ['shop.example.com=0', /port from 1 to 65535/],
+    ['shop.example.com=65536', /port from 1/],
+    ['shop.example.com=80=81', /port from 1/],
+    ['shop.example.com:3000', /port in its host name/],
+    ['https://shop.example.com=80', /must not begin with http/],
+    ['*.example.com=80', /wildcard/],
+    ['192.0.2.1=80', /IP address/],
+    ['0x7f.1=80', /IP address/],
+    ['[::1]=80', /IP address/],
+    ['=80', /invalid host name/],
+    ['a..example.com=80', /invalid host name/],
+    ['-a.example.com=80', /invalid host name/],
+    ['a_b.example.com=80', /invalid host name/],
+    ['user@example.com=80', /invalid host name/],
+    ['a b.example.com=80', /invalid host name/],
+    [`${'a'.repeat(64)}.example.com=80`, /invalid host name/],
+    [`${'abcd.'.repeat(51)}com=80`, /invalid host name/],
+    ['a.example.com//x=80', /invalid path/],
+    ['a.example.com/../x=80', /invalid path/],
+    ['a.example.com/a%20b=80', /invalid path/],
+    ['a.example.com/a;b=80', /invalid path/],
+    ['a.example.com/api/*=80', /invalid path/],
+    [`a.example.com/${'a'.repeat(200)}=80`, /invalid path/],
+  ] as const) {
+    it(`refuses ${text.slice(0, 40)}`, () => {
+      const parsed = parseRoute(text);
+      assert.match('fault' in parsed ? parsed.fault : 'accepted', fault);
+    });
+  }
+
+  it('keeps the valid entries of a list', () => {
+    const routes = routesOf({ 'shoal.route': ' a.example=1,\n b .example=2\nc.example/x=3,' });
+    assert.equal(formatRoutes(routes), 'a.example=1,c.example/x=3');
+  });
+
+  it('yields only plain characters, and reads its own form unchanged', () => {
+    const piece = fc.oneof(
+      fc.constantFrom('a', 'B', 'x.y', '.', '/', '-', 'ü', '。'),
+      fc.string({ unit: 'binary', maxLength: 1 }),
+    );
+    fc.assert(
+      fc.property(fc.array(piece, { maxLength: 6 }), (pieces) => {
+        const normal = formatRoutes(routesOf({ 'shoal.route': `${pieces.join('')}=80` }));
+        assert.match(normal, /^([a-z0-9.-]+(\/[\w.~@+-]+)*=80)?$/);
+        assert.equal(formatRoutes(routesOf({ 'shoal.route': normal })), normal);
+      }),
+      { seed: 1, numRuns: 3_000 },
+    );
+  });
+});
+
+describe('the settings for routes', () => {
+  const own = 'https://ca.lab.test/dir';
+
+  it('allow orders only at the authority that the user has agreed to', () => {
+    const directoryOf = (labels: Record<string, string>) => agreedAcmeSettings(labels)?.directory;
+    assert.equal(directoryOf({ 'shoal.acme.email': 'a@example.com' }), undefined);
+    assert.equal(directoryOf({ 'shoal.acme.agreed': defaultAcmeDirectory }), defaultAcmeDirectory);
+    assert.equal(directoryOf({ 'shoal.acme.agreed': own, 'shoal.acme.directory': own }), own);
+    assert.equal(directoryOf({ 'shoal.acme.agreed': own }), undefined);
+    assert.equal(
+      directoryOf({ 'shoal.acme.agreed': defaultAcmeDirectory, 'shoal.acme.directory': own }),
+      undefined,
+    );
+  });
+
+  it('know which names a public authority refuses', () => {
+    const names = ['nas', 'a.local', 'a.home.arpa', 'a.internal', 'latest.com', 'a.contest'];
+    const refusedBy = (directory: string) =>
+      names.filter((name) => isPrivateName({ directory, email: undefined, ca: undefined }, name));
+    assert.deepEqual(refusedBy(defaultAcmeDirectory), names.slice(0, 4));
+    assert.deepEqual(refusedBy(own), []);
+  });
+
+  it('list trusted proxies as subnets', () => {
+    const labels = { 'shoal.routes.trusted-proxies': '192.0.2.1, 10.0.0.0/8,2001:db8::1' };
+    assert.deepEqual(trustedProxiesOf(labels), ['192.0.2.1/32', '10.0.0.0/8', '2001:db8::1/128']);
+  });
+
+  for (const [label, value, message] of [
+    ['shoal.acme.email', 'ops', /must be an email address, not "ops"/],
+    ['shoal.acme.directory', 'http://ca.lab.test/dir', /must be the https:\/\/ URL/],
+    ['shoal.acme.ca', '-----BEGIN CERTIFICATE-----\n-----BEGIN PRIVATE KEY-----', /without a private key$/],
+    ['shoal.routes.trusted-proxies', '10.0.0.0/8,proxy', /IP addresses or subnets/],
+  ] as const) {
+    it(`refuse an invalid ${label}`, () =>
+      assert.throws(() => checkRouteSettings({ [label]: value }), { message }));
+  }
+});
