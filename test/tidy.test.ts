@@ -145,6 +145,7 @@ const pureFiles = [
   /^manager\/certificates\/(authority|faults|next-step)\.ts$/,
   /^manager\/routes\/(certificate-records|change-checks|served-state|server-status)\.ts$/,
   /^manager\/api\/validation\/removal-intents\.ts$/,
+  /^cli\/commands\/route\/route-notes\.ts$/,
   /^manager\/images\/(disk-reserve|leases)\.ts$/,
   /^proto\/images\/(cluster-images|manifest|references)\.ts$/,
   /^manager\/leader\/(wake-queue|clock-step-detector|upgrade-step)\.ts$/,

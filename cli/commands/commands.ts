@@ -22,6 +22,7 @@ import { addImageCommands } from './image/image.ts';
 import { addNetworkCommands } from './network.ts';
 import { addNodeCommands } from './node.ts';
 import { addNotifyCommands } from './notify.ts';
+import { addRouteCommands } from './route/route.ts';
 import { addSecretConfigCommands } from './secret-config.ts';
 import { addServiceCommands } from './service/service.ts';
 import { addTaskCommands } from './service/why.ts';
@@ -59,6 +60,7 @@ export function makeProgram(): Command {
   addSecretConfigCommands(program, context, 'secret');
   addSecretConfigCommands(program, context, 'config');
   addNetworkCommands(program, context);
+  addRouteCommands(program, context);
   addVolumeCommands(program, context);
   addUserCommands(program, context);
   addAudit(program, context);

@@ -47,6 +47,7 @@ import { networkTraceRoutes } from './extensions/network-trace.ts';
 import { notificationRoutes } from './extensions/notifications/notifications.ts';
 import { overviewRoutes } from './extensions/overview/overview.ts';
 import { problemRoutes } from './extensions/overview/problems.ts';
+import { routeListRoutes } from './extensions/overview/route-list.ts';
 import { usageRoutes } from './extensions/overview/usage.ts';
 import { stackRoutes } from './extensions/stacks.ts';
 import { type TcpService, userRoutes } from './extensions/users.ts';
@@ -219,6 +220,7 @@ export function createApp(
     maintenanceRoutes,
     overviewRoutes,
     problemRoutes,
+    routeListRoutes,
     usageRoutes,
     networkEndpointRoutes,
     networkTraceRoutes,

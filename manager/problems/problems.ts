@@ -13,6 +13,7 @@ import { volumesWithProblems } from '../model/volume-descriptions.ts';
 import { backupStatuses } from '../model/volumes/backup-status.ts';
 import { mountWarnings } from '../model/volumes/mount-warnings.ts';
 import { backupProblems, scheduleProblems, volumeObject } from './backup-problems.ts';
+import { routeProblems } from './route-problems.ts';
 import { serviceProblems } from './service-problems.ts';
 
 /**
@@ -44,6 +45,7 @@ export function problemsOf(
     ...sharedProblems(examined, now),
     ...volumeProblems(view, now),
     ...unsettled.flatMap((service) => serviceProblems(view, service, now, lacking.has(service.ID))),
+    ...routeProblems(view, now),
     ...backupStatuses(view, now).flatMap(backupProblems),
     ...view
       .list('service')

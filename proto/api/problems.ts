@@ -15,6 +15,7 @@ export const problemKinds = [
   'node-down',
   'engine',
   'network',
+  'route',
   'clock',
   'certificate',
   'manager-unreachable',

@@ -1,6 +1,7 @@
 /** Responses about services and tasks that are not part of Docker's API. */
 
 import type { CronRun } from '../objects/objects.ts';
+import type { ListedRoute } from '../routes/listing.ts';
 import type { Problem } from './problems.ts';
 
 /** One change of a service, or one deployment of a stack. Responses list the newest first. */
@@ -43,6 +44,8 @@ export interface ServiceWhy {
   readonly Reasons: readonly string[];
   /** Its entries in the list of problems. Daemons of 0.2.0 don't send them. */
   readonly Problems?: readonly Problem[];
+  /** Absent without routes. */
+  readonly Routes?: readonly ListedRoute[];
   readonly Tasks: readonly TaskWhy[];
 }
 

@@ -5,6 +5,7 @@ import { delay } from '../../../proto/runtime/runtime.ts';
 import { type Context, collect } from '../../client/command-context.ts';
 import { oneLine, printNote } from '../../output/output.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
+import { printNewRoutes } from '../route/new-routes.ts';
 import { deployStack, printPlan } from '../stack/deploy.ts';
 import type { ProjectFlags } from './compose-plugin.ts';
 import { printExited, startExited } from './exited-replicas.ts';
@@ -109,7 +110,7 @@ async function up(
   if (flags.dryRun) printExited(before, selected);
   if (flags.dryRun)
     return printPlan(context, before.name, compiled, request, hasNewImages ? null : 'compose up');
-  await deployStack(context, before.name, compiled, { ...request, detach: true });
+  const routes = await deployStack(context, before.name, compiled, { ...request, detach: true });
   await startExited(context, before, selected);
   const interrupt = new AbortController();
   const onInterrupt = () => {
@@ -118,7 +119,7 @@ async function up(
     interrupt.abort();
   };
   process.once('SIGINT', onInterrupt);
-  const waiting = { before, selected, signal: interrupt.signal };
+  const waiting = { before, selected, routes, signal: interrupt.signal };
   try {
     if (isDetached)
       await waitUntil(context, flags.wait ? 'healthy' : 'started', waiting, Number(flags.waitTimeout ?? 0));
@@ -131,6 +132,8 @@ async function up(
 interface Waiting {
   readonly before: StackState;
   readonly selected: readonly string[];
+  /** The names of the new routes. */
+  readonly routes: readonly string[];
   readonly signal: AbortSignal;
 }
 
@@ -138,11 +141,11 @@ const pollMs = 250;
 /** A container that crashes at once is running for a moment, and other nodes need a moment to learn of a new one. */
 const stableMs = 1000;
 
-/** Prints each change of a service's state. A timeout of 0 means none. */
+/** Prints each change of a service's state, and then the new routes. A timeout of 0 means none. */
 async function waitUntil(
   context: Context,
   goal: Goal,
-  { before, selected, signal }: Waiting,
+  { before, selected, routes, signal }: Waiting,
   timeoutSeconds = 0,
 ): Promise<void> {
   const { clock } = context;
@@ -165,7 +168,8 @@ async function waitUntil(
       lines.set(name, { ...line, isShown: isDue });
     }
     if (waiting.length > 0) waitingAtMs = nowMs;
-    else if (goal === 'started' || nowMs - waitingAtMs >= stableMs) return;
+    else if (goal === 'started' || nowMs - waitingAtMs >= stableMs)
+      return printNewRoutes(context, routes, { signal });
     if (waiting.length > 0 && timeoutSeconds > 0 && nowMs - startMs >= timeoutSeconds * 1000) {
       throw new ShoalError(
         'unavailable',

@@ -27,6 +27,7 @@ import { referenceFlags } from '../../flags/service-reference-flags.ts';
 import { parseChoice, parseNamed, parseWords } from '../../flags/value-parsers.ts';
 import { print, printNote } from '../../output/output.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
+import { newRoutes, printNewRoutes } from '../route/new-routes.ts';
 import {
   changeService,
   printWarnings,
@@ -134,6 +135,7 @@ export function addCreate(service: Command, context: Context): void {
     printWarnings(answer.Warnings);
     print(answer.ID);
     await waitForConvergence(context, answer.ID, flags);
+    await printNewRoutes(context, newRoutes([], [spec]), flags);
   });
 }
 
@@ -218,9 +220,11 @@ export function addUpdate(service: Command, context: Context): void {
     if (hasRouteFlags(flags)) await requireRoutes(context.client());
     const images = typeof flags.image === 'string' ? [flags.image] : [];
     const access = registryAccess(context.client(), flags.withRegistryAuth === true, images, printNote);
+    let routes: string[] = [];
     const changed = await changeService(context, name, {
       change: async (before) => {
         const spec = await updateSpec(before, flags, context.client);
+        routes = newRoutes([before], [spec]);
         return images.length > 0 ? withResolvedImage(spec, flags, access) : spec;
       },
       isDryRun: flags.dryRun === true,
@@ -230,6 +234,7 @@ export function addUpdate(service: Command, context: Context): void {
     if (flags.dryRun) return;
     print(name);
     await waitForConvergence(context, changed.ID, flags);
+    await printNewRoutes(context, routes, flags);
   });
 }
 

@@ -3,6 +3,7 @@
 import type { Command } from 'commander';
 import type { Problem } from '../../../proto/api/problems.ts';
 import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
+import type { ListedRoute } from '../../../proto/routes/listing.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
 import { findingOf, findingText } from '../../diagnosis/finding.ts';
@@ -16,6 +17,8 @@ import {
   printList,
   printNote,
 } from '../../output/output.ts';
+import { routeColumns } from '../route/route.ts';
+import { certificateNotes } from '../route/route-notes.ts';
 import { printChoices } from '../volume/volume-notes.ts';
 import { lastLogLines } from './logs.ts';
 import { addTaskExec } from './task-exec.ts';
@@ -64,11 +67,26 @@ export function addServiceWhy(service: Command, context: Context): void {
     if (why.Tasks.some(isOpen)) await printChoices(context, why.Name);
     if (Problems.length === 0 && why.Reasons.length === 0 && !why.Tasks.some(isOpen))
       print(`${why.Name}: all tasks are in their desired state`);
+    if (why.Routes) printRoutes(why.Routes, Problems, context.clock.now());
     const failed = Problems.find(({ TaskID }) => TaskID)?.TaskID;
     if (failed) await printLastLines(context, failed);
     process.stdout.write('\n');
     printTimeline(why.Tasks, flags.tail);
   });
+}
+
+function printRoutes(routes: readonly ListedRoute[], problems: readonly Problem[], nowMs: number): void {
+  process.stdout.write('\n');
+  const columns = routeColumns(nowMs).filter(({ field }) => field !== 'Service');
+  printList(routes, columns, (row) => row.URL, {});
+  const isTold = ({ Certificate: { Reason } }: ListedRoute) =>
+    Reason && problems.some(({ Cause }) => Cause.includes(Reason));
+  print(
+    certificateNotes(
+      routes.filter((route) => !isTold(route)),
+      nowMs,
+    ).join('\n'),
+  );
 }
 
 function withoutWhy(problem: Problem): Problem {

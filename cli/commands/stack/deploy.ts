@@ -9,6 +9,7 @@ import type { Context } from '../../client/command-context.ts';
 import { registryAccess } from '../../client/image-look-up.ts';
 import { print, printExact, printNote } from '../../output/output.ts';
 import { printServices } from '../../output/plan-summary.ts';
+import { newRoutes, printNewRoutes } from '../route/new-routes.ts';
 import { fetchServices } from '../service/service.ts';
 import { printWarnings, type WaitFlags, waitForConvergence } from '../service/service-edit.ts';
 
@@ -33,19 +34,22 @@ export function stackPath(name: string): string {
   return `/stacks/${encodeURIComponent(name)}`;
 }
 
+/** Returns the names of the new routes. */
 export async function deployStack(
   context: Context,
   name: string,
   compiled: CompiledStack,
   flags: DeployFlags,
-): Promise<void> {
-  const body = await requestOf(context, name, compiled, flags);
+): Promise<string[]> {
+  const { body, routes } = await requestOf(context, name, compiled, flags);
   const done = await context
     .client()
     .put<DeployAnswer>(stackPath(name), body, { planVersion: flags.planVersion });
   printWarnings(done.Warnings);
   report(done);
   await waitForStack(context, name, done, flags);
+  await printNewRoutes(context, routes, flags);
+  return routes;
 }
 
 /** `command`: the one that applies the plan; null when the deploy would differ from it. */
@@ -56,7 +60,7 @@ export async function printPlan(
   flags: PlanFlags,
   command: string | null = 'stack deploy',
 ): Promise<void> {
-  const body = await requestOf(context, name, compiled, flags);
+  const { body } = await requestOf(context, name, compiled, flags);
   const plan = await context.client().post<DeployAnswer & Plan>(`${stackPath(name)}/plan`, body);
   if (flags.format === 'json') return printExact(JSON.stringify(plan, undefined, 2));
   printWarnings(plan.Warnings);
@@ -93,7 +97,13 @@ async function requestOf(context: Context, name: string, compiled: CompiledStack
   });
   const services = (await flags.complete?.(specs, Object.fromEntries(credentials))) ?? specs;
   const body = deployBody({ ...compiled, services }, prune);
-  return flags.withRegistryAuth ? { ...body, Credentials: Object.fromEntries(credentials) } : body;
+  return {
+    body: flags.withRegistryAuth ? { ...body, Credentials: Object.fromEntries(credentials) } : body,
+    routes: newRoutes(
+      deployed.map(({ Spec }) => Spec),
+      services,
+    ),
+  };
 }
 
 export async function waitForStack(

@@ -112,8 +112,9 @@ function addDeploy(stack: Command, context: Context): void {
     .option('--prune', 'prune services that are no longer referenced')
     .option('--plan-version <version>', 'deploy only if `stack plan` still gives this version');
   waitOptions(composeOptions(registryOptions(command))).action(
-    async (name: string, flags: ComposeFlags & DeployFlags) =>
-      deployStack(context, name, await compileStack(name, flags), flags),
+    async (name: string, flags: ComposeFlags & DeployFlags) => {
+      await deployStack(context, name, await compileStack(name, flags), flags);
+    },
   );
 }
 

@@ -21,6 +21,7 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'GET /swarm/checks': 'view-all',
   'GET /swarm/overview': 'view',
   'GET /swarm/problems': 'view',
+  'GET /swarm/routes': 'view',
   'GET /swarm/usage': 'view',
   'GET /swarm/unlockkey': 'admin',
   'POST /swarm/init': 'admin',

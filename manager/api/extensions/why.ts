@@ -3,7 +3,9 @@
 import { Router } from 'express';
 import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
+import { hasRoutes } from '../../../proto/routes/route.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
+import { listedRoutesOf } from '../../model/routes/route-listing.ts';
 import { explainUpdate } from '../../model/services/update-progress.ts';
 import { explainLimit, problemsWith, reasonOf, unmetOf } from '../../model/task-reason.ts';
 import type { View } from '../../model/view.ts';
@@ -28,6 +30,7 @@ export function whyRoutes(host: ApiHost): Router {
       Name: service.Spec.Name,
       Reasons: serviceReasons(store, service, host.clock.now()),
       Problems: problems().filter((problem) => problem.Object.ID === service.ID),
+      ...(hasRoutes(service.Spec) && { Routes: listedRoutesOf(store, service) }),
       Tasks: store.find('task', 'service', service.ID).map((task) => taskWhy(store, task, host.clock.now())),
     };
     response.json(answer);

@@ -1,0 +1,75 @@
+/** Ends a deploy with the addresses of its new routes, and says what keeps them from answering. */
+import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import { optionLabel } from '../../../proto/options/service-options.ts';
+import { someOf } from '../../../proto/problems/problem.ts';
+import type { RouteList } from '../../../proto/routes/listing.ts';
+import { routeName, routesOf } from '../../../proto/routes/route.ts';
+import { messageOf } from '../../../proto/runtime/errors.ts';
+import { delay } from '../../../proto/runtime/runtime.ts';
+import type { Context } from '../../client/command-context.ts';
+import { printNote } from '../../output/output.ts';
+import { certificateNotes, nodeNotes } from './route-notes.ts';
+
+const nodesWaitMs = 10_000;
+const certificateWaitMs = 20_000;
+const pollMs = 300;
+
+type Labelled = Pick<ServiceSpec, 'Labels'>;
+
+/** The names of the routes that are new, or have other secrets for their certificates. */
+export function newRoutes(before: readonly Labelled[], after: readonly Labelled[]): string[] {
+  const entriesOf = (specs: readonly Labelled[]) =>
+    specs.flatMap(({ Labels = {} }) =>
+      routesOf(Labels).map(
+        (route) => [routeName(route), Labels[optionLabel('route.certificate')] ?? ''] as const,
+      ),
+    );
+  const known = new Map(entriesOf(before));
+  return entriesOf(after).flatMap(([name, secrets]) => (known.get(name) === secrets ? [] : name));
+}
+
+/** Never fails, because the deploy has succeeded. `quiet` leaves only the warnings. */
+export async function printNewRoutes(
+  context: Context,
+  names: readonly string[],
+  flags: { readonly detach?: boolean; readonly quiet?: boolean; readonly signal?: AbortSignal } = {},
+): Promise<void> {
+  if (flags.detach || names.length === 0) return;
+  try {
+    const { Routes, Nodes } = await waitForRoutes(context, new Set(names), flags);
+    if (flags.signal?.aborted || Routes.length === 0) return;
+    for (const note of [...nodeNotes(Nodes, Routes), ...certificateNotes(Routes, context.clock.now())])
+      printNote(note);
+    const ordering = orderingHosts({ Routes, Nodes });
+    if (ordering) printNote(`${ordering}: no certificate yet. To follow the order: shoal route ls`);
+    if (!flags.quiet) for (const { URL } of Routes) printNote(URL);
+  } catch (error) {
+    printNote(`The state of the routes can’t be read: ${messageOf(error)}. See: shoal route ls`);
+  }
+}
+
+function orderingHosts({ Routes }: RouteList): string {
+  const waiting = Routes.filter(({ Certificate }) => Certificate.State === 'ordering' && !Certificate.Served);
+  return someOf([...new Set(waiting.map(({ Host }) => Host))]);
+}
+
+async function waitForRoutes(
+  { client, clock }: Context,
+  names: ReadonlySet<string>,
+  { quiet, signal }: { readonly quiet?: boolean; readonly signal?: AbortSignal },
+): Promise<RouteList> {
+  const startMs = clock.monotonicMs();
+  let isAnnounced = quiet === true;
+  for (;;) {
+    const { Routes, Nodes } = await client().get<RouteList>('/swarm/routes');
+    const listed = { Routes: Routes.filter(({ Host, Path }) => names.has(Host + Path)), Nodes };
+    const waitedMs = clock.monotonicMs() - startMs;
+    const has = (state: string) => Nodes.some(({ State }) => State === state);
+    // No order can succeed while no node serves.
+    const ordering = has('serving') && waitedMs < certificateWaitMs ? orderingHosts(listed) : '';
+    if (signal?.aborted || !(ordering || (has('starting') && waitedMs < nodesWaitMs))) return listed;
+    if (ordering && !isAnnounced) printNote(`Waiting for the certificate of ${ordering}`);
+    isAnnounced ||= ordering !== '';
+    await delay(clock, pollMs);
+  }
+}

@@ -1,0 +1,34 @@
+/** GET /swarm/routes: the host names of services, their certificates, and the nodes that serve. Not part of Docker's API. */
+import { Router } from 'express';
+import type { RouteList } from '../../../../proto/routes/listing.ts';
+import { listedRoutesOf, routeNodes } from '../../../model/routes/route-listing.ts';
+import type { ApiHost } from '../../api-host.ts';
+import {
+  checkFilters,
+  hasLabels,
+  matchesExactly,
+  matchesPrefix,
+  readFilters,
+  wordsOf,
+} from '../../http/filters.ts';
+import { managedCluster } from '../../http/request.ts';
+
+export function routeListRoutes(host: ApiHost): Router {
+  const routes = Router();
+  routes.get('/swarm/routes', async (request, response) => {
+    const filters = readFilters(request);
+    checkFilters(filters, ['name', 'service', 'label', 'certificate']);
+    const states = wordsOf(filters, 'certificate', ['ready', 'ordering', 'failing', 'none']);
+    const { store } = await managedCluster(host, request);
+    const services = store.find('service', 'routes', 'true');
+    const Routes = services
+      .filter(({ ID, Spec }) => [ID, Spec.Name].some((name) => matchesExactly(filters, 'service', name)))
+      .filter(({ Spec }) => hasLabels(filters, 'label', Spec.Labels))
+      .flatMap((service) => listedRoutesOf(store, service))
+      .filter(({ Host, Path }) => matchesPrefix(filters, 'name', Host + Path))
+      .filter(({ Certificate }) => states.length === 0 || states.includes(Certificate.State));
+    const answer: RouteList = { Routes, Nodes: services.length > 0 ? routeNodes(store) : [] };
+    response.json(answer);
+  });
+  return routes;
+}

@@ -1,0 +1,110 @@
+/** What users are shown of routes. In: the store's view. Out: each route with its certificate, and the nodes that serve. */
+import { asId, type CertificateId } from '../../../proto/objects/ids.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
+import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
+import { optionLabel } from '../../../proto/options/service-options.ts';
+import type { ListedRoute, RouteCertificate, RouteNode } from '../../../proto/routes/listing.ts';
+import { routeName, routesOf } from '../../../proto/routes/route.ts';
+import { agreedAcmeSettings, isPrivateName } from '../../../proto/routes/settings.ts';
+import { canStore } from '../feature-version.ts';
+import type { CertificateFacts, HostCertificate } from '../kinds/certificates.ts';
+import { ingressNetwork } from '../networks/network-attachment.ts';
+import type { View } from '../view.ts';
+import { chosenRouteServers, whyCannotServeRoutes } from './route-servers.ts';
+
+export function listedRoutesOf(view: View, service: Service): ListedRoute[] {
+  const routes = routesOf(service.Spec.Labels);
+  if (routes.length === 0) return [];
+  const Tasks = answeringTasks(view, service);
+  return routes.map((route) => {
+    const Certificate = certificateOf(view, service, route.host);
+    return {
+      Host: route.host,
+      Path: route.path,
+      Port: route.port,
+      URL: `${Certificate.Served ? 'https' : 'http'}://${routeName(route)}`,
+      ServiceID: service.ID,
+      ServiceName: service.Spec.Name,
+      Tasks,
+      Certificate,
+    };
+  });
+}
+
+function answeringTasks(view: View, service: Service): number {
+  const ingress = ingressNetwork(view)?.ID;
+  return view
+    .find('task', 'service', service.ID)
+    .filter(
+      ({ Status, DesiredState, NodeID, NetworksAttachments = [] }) =>
+        Status.State === 'running' &&
+        DesiredState === 'running' &&
+        view.get('node', NodeID)?.Status.State !== 'down' &&
+        NetworksAttachments.some(({ NetworkID }) => NetworkID === ingress),
+    ).length;
+}
+
+/** Other services of the host name don't learn the names of the secrets. */
+export function ownFailureOf(service: Service, record: HostCertificate | undefined) {
+  return optionLabel('route.certificate') in service.Spec.Labels ? record?.OwnFailure : undefined;
+}
+
+export function replaceCertificateCommand({ Spec }: Service): string {
+  return `shoal service update --route-certificate SECRET ${Spec.Name}`;
+}
+
+export function certificateOf(view: View, service: Service, host: string): RouteCertificate {
+  const record = view.get('certificate', asId<CertificateId>(host));
+  const { Own, Issued, Order, Failure } = record ?? {};
+  const served = Own ? servedAs('own', Own) : Issued && servedAs('acme', Issued);
+  const ownFailure = ownFailureOf(service, record);
+  if (ownFailure) {
+    const Remedy = `name secrets with the certificate and its key: ${replaceCertificateCommand(service)}`;
+    return { State: 'failing', ...served, Reason: ownFailure.Message, Remedy };
+  }
+  if (Own) return { State: 'ready', ...served };
+  const obstacle = whyNothingIsOrdered(view, service, host);
+  if (obstacle) return { State: served ? 'ready' : 'none', ...served, ...obstacle };
+  if (!Failure) return { State: served && !Order ? 'ready' : 'ordering', ...served };
+  const { Message: Reason, Remedy, RetryAt } = Failure;
+  return { State: 'failing', ...served, Reason, ...(Remedy && { Remedy }), ...(!Order && { RetryAt }) };
+}
+
+function servedAs(Source: 'own' | 'acme', { Issuer, NotBefore, NotAfter }: CertificateFacts) {
+  return { Served: { Source, Issuer, NotBefore, NotAfter } };
+}
+
+function whyNothingIsOrdered(view: View, service: Service, host: string) {
+  if (!canStore(view, 'certificate'))
+    return {
+      Reason: 'certificates need Shoal 0.3.0 or newer on all managers',
+      Remedy: 'finish the upgrade (docs/upgrade.md)',
+    };
+  const settings = agreedAcmeSettings(view.cluster()?.Spec.Labels ?? {});
+  if (!settings)
+    return {
+      Reason: "no certificate is ordered until an admin accepts the certificate authority's terms",
+      Remedy: 'shoal swarm update --acme-email ADDRESS --acme-agree',
+    };
+  if (!isPrivateName(settings, host)) return undefined;
+  return {
+    Reason: "Let's Encrypt issues no certificates for private host names",
+    Remedy: `to use your own: ${replaceCertificateCommand(service)}`,
+  };
+}
+
+export function routeNodes(view: View): RouteNode[] {
+  return chosenRouteServers(view).map((node) => routeNodeOf(view, node));
+}
+
+export function routeNodeOf(view: View, node: ClusterNode): RouteNode {
+  const named = { ID: node.ID, Name: nodeName(node) };
+  const inability = node.Status.State === 'down' ? 'it is down' : whyCannotServeRoutes(node);
+  if (inability) return { ...named, State: 'unable', Problems: [{ Message: inability }] };
+  // A user who is limited to stacks doesn't learn the host names of others.
+  const Problems = (node.RouteServer?.Problems ?? [])
+    .filter(({ Host }) => Host === undefined || view.find('service', 'routeHost', Host).length > 0)
+    .map(({ Since: _since, ...problem }) => problem);
+  const State = node.RouteServer?.IsServing ? 'serving' : Problems.length > 0 ? 'failing' : 'starting';
+  return { ...named, State, Problems };
+}

@@ -1,0 +1,203 @@
+/** Nodes that don't serve routes, and host names whose certificates fail or expire. Pure. */
+import type { Problem } from '../../proto/api/problems.ts';
+import { type Service, stackLabel } from '../../proto/objects/objects.ts';
+import { type NamedNode, namedNodes } from '../../proto/problems/examined-nodes.ts';
+import { changedAtMs, type Details, problemOf, someOf, theCluster } from '../../proto/problems/problem.ts';
+import { expiryOf, serviceObject } from '../../proto/problems/shared-rules.ts';
+import type { RouteNode } from '../../proto/routes/listing.ts';
+import { servesRoutesLabel } from '../../proto/routes/settings.ts';
+import { groupBy } from '../../proto/runtime/grouping.ts';
+import type { HostCertificate } from '../model/kinds/certificates.ts';
+import {
+  certificateOf,
+  ownFailureOf,
+  replaceCertificateCommand,
+  routeNodes,
+} from '../model/routes/route-listing.ts';
+import type { View } from '../model/view.ts';
+
+/** How long a node may take to start HAProxy. */
+const startMs = 30_000;
+/** A first failure often comes from a DNS record that is not visible yet. */
+const firstFailureMs = 10 * 60_000;
+const expiryWarningMs = 14 * 24 * 3_600_000;
+
+export function routeProblems(view: View, now: number): Problem[] {
+  const services = view.find('service', 'routes', 'true');
+  if (services.length === 0) return [];
+  const routedSinceMs = services.reduce((first, service) => Math.min(first, changedAtMs(service)), now);
+  const named = new Map(namedNodes(view.list('node')).map((one) => [one.node.ID, one]));
+  const servers = routeNodes(view).map((server): Server => {
+    const node = named.get(server.ID)!;
+    const sinceMs = Math.max(routedSinceMs, changedAtMs(node.node));
+    return { ...server, ...node, sinceMs, isNew: server.State === 'starting' && now - sinceMs < startMs };
+  });
+  const faults = [...refusedHosts(view, servers), ...certificateFaults(view, now)];
+  return [
+    ...unservedProblems(servers, now),
+    ...servers.flatMap(serverProblems),
+    ...[...groupBy(faults, ({ service, topic }) => `${service.ID} ${topic}`).values()].map(hostProblem),
+  ];
+}
+
+interface Server extends RouteNode, NamedNode {
+  readonly sinceMs: number;
+  readonly isNew: boolean;
+}
+
+function unservedProblems(servers: readonly Server[], sinceMs: number): Problem[] {
+  if (servers.some(({ State, isNew }) => State === 'serving' || isNew)) return [];
+  const [first] = servers;
+  const reason = first
+    ? `${first.name}${servers.length > 1 ? ', for example' : ''}: ${first.Problems[0]?.Message ?? 'HAProxy has not started'}`
+    : `all nodes have the label ${servesRoutesLabel}=false`;
+  return [
+    problemOf(theCluster, 'route', {
+      Cause: `no node serves routes (${reason})`,
+      Remedies: [
+        ...(first ? ['to see the reason for each node: shoal route ls'] : []),
+        `to choose another node: shoal node update --label-add ${servesRoutesLabel}=true NODE`,
+      ],
+      sinceMs,
+    }),
+  ];
+}
+
+function serverProblems({ node, name, reference, State, Problems, sinceMs, isNew }: Server): Problem[] {
+  const found = (Cause: string, Remedies: string[], startMs = sinceMs) =>
+    problemOf({ Type: 'node', ID: node.ID, Name: name }, 'route', { Cause, Remedies, sinceMs: startMs });
+  const exclude = `if it need not serve routes: shoal node update --label-add ${servesRoutesLabel}=false ${reference}`;
+  // A node that is down is listed already.
+  if (node.Status.State !== 'ready' || isNew) return [];
+  if (State === 'starting')
+    return [found('it does not serve routes: HAProxy has not started', [`on ${name}: journalctl -u shoald`])];
+  if (State === 'unable') {
+    const isLabelled = node.Spec.Labels[servesRoutesLabel] === 'true';
+    const cause = `it has the label ${servesRoutesLabel}=true, but can’t serve routes: ${Problems[0]!.Message}`;
+    return isLabelled ? [found(cause, [exclude])] : [];
+  }
+  return (node.RouteServer?.Problems ?? [])
+    .filter(({ Host }) => Host === undefined)
+    .map(({ Message, Remedy, Since }) =>
+      found(
+        State === 'serving' ? Message : `it does not serve routes: ${Message}`,
+        [...(Remedy ? [Remedy] : []), ...(State === 'serving' ? [] : [exclude])],
+        Date.parse(Since),
+      ),
+    );
+}
+
+/** What is wrong with one host name. Those of a service with the same topic make one problem. */
+interface HostFault extends Pick<Details, 'Remedies' | 'sinceMs' | 'isPlanned'> {
+  readonly topic: 'route' | 'order' | 'renewal' | 'own-certificate' | 'expiry';
+  readonly service: Service;
+  readonly host: string;
+  /** Of several faults, that with the lowest rank is described. */
+  readonly rank: number;
+  readonly cause: (hosts: string) => string;
+}
+
+function hostProblem(faults: readonly HostFault[]): Problem {
+  const sorted = faults.toSorted((a, b) => a.rank - b.rank);
+  const { service, topic, cause, Remedies } = sorted[0]!;
+  return problemOf(serviceObject(service), topic === 'route' ? 'route' : 'certificate', {
+    topic,
+    Cause: cause(someOf([...new Set(sorted.map(({ host }) => host))])),
+    Remedies,
+    sinceMs: faults.reduce((first, { sinceMs }) => Math.min(first, sinceMs), Infinity),
+    isPlanned: faults.every(({ isPlanned }) => isPlanned),
+  });
+}
+
+/** The services that share a host name share its problems, so one of each stack has them. */
+function oneOfEachStack(services: readonly Service[]): Service[] {
+  return [...groupBy(services, ({ Spec }) => Spec.Labels[stackLabel] ?? '').values()].map(
+    ([first]) => first!,
+  );
+}
+
+function refusedHosts(view: View, servers: readonly Server[]): HostFault[] {
+  const reports = servers
+    .filter(({ State }) => State !== 'unable')
+    .flatMap(({ node, name }) => node.RouteServer?.Problems.map((problem) => ({ ...problem, name })) ?? []);
+  return [...groupBy(reports, ({ Host }) => Host)].flatMap(([host, group]) => {
+    if (host === undefined) return [];
+    const { Message, Remedy, Since } = group[0]!;
+    const nodes = someOf([...new Set(group.map(({ name }) => name))]);
+    return oneOfEachStack(view.find('service', 'routeHost', host)).map((service) => ({
+      topic: 'route',
+      service,
+      host,
+      rank: 0,
+      cause: (hosts) => `${hosts} on ${nodes}: ${Message}`,
+      Remedies: Remedy ? [Remedy] : [],
+      sinceMs: Date.parse(Since),
+    }));
+  });
+}
+
+function certificateFaults(view: View, now: number): HostFault[] {
+  return view
+    .list('certificate')
+    .filter((record) => record.Failure || record.OwnFailure || warnsFromMs(record) <= now)
+    .flatMap((record) => {
+      // Those that name secrets come first, because the faults of secrets are theirs.
+      const services = view.find('service', 'routeHost', record.ID);
+      const owners = services.filter((service) => ownFailureOf(service, record));
+      return oneOfEachStack([...owners, ...services]).flatMap((service) =>
+        faultsOf(view, service, record, now),
+      );
+    });
+}
+
+/** A short-lived certificate is renewed after two thirds of its life, which is no problem. */
+function warnsFromMs({ Own, Issued }: HostCertificate): number {
+  const served = Own ?? Issued;
+  if (!served) return Infinity;
+  const [beginMs, endMs] = [Date.parse(served.NotBefore), Date.parse(served.NotAfter)];
+  return endMs - Math.min(expiryWarningMs, (endMs - beginMs) / 6);
+}
+
+function faultsOf(view: View, service: Service, record: HostCertificate, now: number): HostFault[] {
+  const { State, Served, Reason, Remedy } = certificateOf(view, service, record.ID);
+  const endMs = Date.parse(Served?.NotAfter ?? '') || 0;
+  const isExpiring = warnsFromMs(record) <= now;
+  const shared = { service, host: record.ID, rank: endMs, Remedies: Remedy ? [Remedy] : [] };
+  const left = Served ? `; the one in use ${expiryOf(endMs - now)}` : '';
+  const ownFailure = ownFailureOf(service, record);
+  if (ownFailure) {
+    const cause = (hosts: string) => `its own certificate for ${hosts} can’t be used${left}: ${Reason}`;
+    return [{ ...shared, topic: 'own-certificate', cause, sinceMs: Date.parse(ownFailure.Since) }];
+  }
+  if (State === 'failing' && record.Failure) {
+    const { Since, Count, RetryAt } = record.Failure;
+    const sinceMs = Date.parse(Since);
+    return [
+      {
+        ...shared,
+        topic: Served ? 'renewal' : 'order',
+        cause: (hosts) =>
+          `the certificate for ${hosts} can’t be ${Served ? 'renewed' : 'ordered'}${left}: ${Reason}`,
+        Remedies: [...shared.Remedies, `the order is tried again at ${RetryAt.replace(/\.\d+Z$/, 'Z')}`],
+        sinceMs,
+        isPlanned: Count === 1 && now - sinceMs < firstFailureMs && !isExpiring,
+      },
+    ];
+  }
+  if (!isExpiring) return [];
+  const isOwn = Served?.Source === 'own';
+  const why = isOwn ? '' : `, and has not been renewed${Reason ? `: ${Reason}` : ''}`;
+  const remedy = isOwn
+    ? `to replace it: ${replaceCertificateCommand(service)}`
+    : (Remedy ?? 'shoal route ls');
+  return [
+    {
+      ...shared,
+      topic: 'expiry',
+      cause: (hosts) =>
+        `${isOwn ? 'its own' : 'the'} certificate for ${hosts} ${expiryOf(endMs - now)}${why}`,
+      Remedies: [remedy],
+      sinceMs: warnsFromMs(record),
+    },
+  ];
+}
