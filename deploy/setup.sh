@@ -72,7 +72,8 @@ need_modules() {
   fi
   if [ ! -e node_modules/.package-lock.json ] || [ package-lock.json -nt node_modules/.package-lock.json ]; then
     say "installing npm packages"
-    npm ci --no-audit --no-fund --loglevel=error >&2
+    # The scripts would only compile optional modules of the tests' Docker client, and build Shoal, which follows anyway.
+    npm ci --ignore-scripts --no-audit --no-fund --loglevel=error >&2
     touch node_modules/.package-lock.json
   fi
 }
@@ -82,23 +83,33 @@ client_packages="/usr/lib/python3/dist-packages/docker/__init__.py:python3-docke
 # nft with all libraries that it loads
 nft_packages="nftables libnftables1 libnftnl11 libmnl0 libxtables12 libjansson4 libgmp10 libedit2 libtinfo6 libbsd0 libmd0 libc6"
 engine_packages="dockerd:docker.io docker:docker.io containerd:containerd runc:runc nft:nftables iptables:iptables ip:iproute2 conntrack:conntrack busybox:busybox-static curl:curl"
+
+# shellcheck disable=SC2086
+need_test_programs() {
+  install_packages lenient $engine_packages chromium:chromium dnsmasq:dnsmasq-base gcc:gcc /usr/include/stdio.h:libc6-dev openssl:openssl /usr/share/zoneinfo/UTC:tzdata faketime:faketime losetup:mount mkfs.ext4:e2fsprogs wg:wireguard-tools wireguard-go:wireguard-go tcpdump:tcpdump debootstrap:debootstrap mmdebstrap:mmdebstrap systemd-nspawn:systemd-container pgrep:procps promtool:prometheus restic:restic zsh:zsh fish:fish rsync:rsync ssh:openssh-client setfacl:acl setfattr:attr haproxy:haproxy pebble:pebble wrk:wrk $client_packages
+  deploy/newer-engine.sh || say "The tests that need it report what they skip."
+  deploy/debian-packages.sh deploy/engine/compose forky docker-compose || say "The tests that need it report what they skip."
+  deploy/debian-packages.sh deploy/engine/buildx forky docker-buildx || say "The tests that need it report what they skip."
+  for suite in trixie forky; do
+    deploy/debian-packages.sh "deploy/engine/nft-$suite" "$suite" $nft_packages || say "The tests that need it report what they skip."
+  done
+}
+
+build() {
+  need_modules
+  need_developers_node
+  deploy/with-node npm run -s build >&2
+}
+
 # shellcheck disable=SC2086
 case $purpose in
-  build | use) ;;
-  demo) install_packages strict $engine_packages ;;
-  test)
-    install_packages lenient $engine_packages chromium:chromium dnsmasq:dnsmasq-base gcc:gcc /usr/include/stdio.h:libc6-dev openssl:openssl /usr/share/zoneinfo/UTC:tzdata faketime:faketime losetup:mount mkfs.ext4:e2fsprogs wg:wireguard-tools wireguard-go:wireguard-go tcpdump:tcpdump debootstrap:debootstrap mmdebstrap:mmdebstrap systemd-nspawn:systemd-container pgrep:procps promtool:prometheus restic:restic zsh:zsh fish:fish rsync:rsync ssh:openssh-client setfacl:acl setfattr:attr haproxy:haproxy pebble:pebble wrk:wrk $client_packages
-    deploy/newer-engine.sh || say "The tests that need it report what they skip."
-    deploy/debian-packages.sh deploy/engine/compose forky docker-compose || say "The tests that need it report what they skip."
-    deploy/debian-packages.sh deploy/engine/buildx forky docker-buildx || say "The tests that need it report what they skip."
-    for suite in trixie forky; do
-      deploy/debian-packages.sh "deploy/engine/nft-$suite" "$suite" $nft_packages || say "The tests that need it report what they skip."
-    done
+  build) build ;;
+  # The pipe carries nothing. It runs both at once, waits for both, and fails if one of them fails.
+  test) need_test_programs >&2 | build ;;
+  use | demo)
+    [ "$purpose" = use ] || install_packages strict $engine_packages
+    need_modules
+    npm run -s build >&2
     ;;
   *) say "usage: deploy/setup.sh build|test|use|demo"; exit 2 ;;
-esac
-need_modules
-case $purpose in
-  build | test) need_developers_node; deploy/with-node npm run -s build >&2 ;;
-  *) npm run -s build >&2 ;;
 esac

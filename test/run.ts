@@ -187,6 +187,13 @@ function checkTraces(before: ReadonlySet<string>): Report {
   return reportOf('traces', 'nothing is left behind', left.length === 0 ? undefined : left.join('\n'));
 }
 
+/** Tests start `shoal` and `shoald` thousands of times. With this, Node compiles each of them once. */
+function useCompileCache(folder: string): void {
+  process.env.NODE_COMPILE_CACHE = join(folder, 'compile-cache');
+  // Node writes the cache when a program exits, and most daemons of the lab are killed.
+  spawnSync(join(root, 'deploy', 'shoald'), ['--version']);
+}
+
 function parseCommandLine(): Wishes {
   const { values, positionals } = parseArgs({
     options: { all: { type: 'boolean' }, workers: { type: 'string' }, only: { type: 'string' } },
@@ -221,6 +228,7 @@ async function main(): Promise<void> {
     process.env.SHOAL_ALL_TESTS = 'true';
     spawnSync(join(root, 'deploy', 'conda-programs.sh'), { stdio: 'inherit' });
   }
+  useCompileCache(folder);
   const before = traces();
   const isLeftOut = (stage: Stage) => 'isOnDemand' in stage || ('isLong' in stage && isShort(wishes));
   const chosen = stages.filter((stage) =>

@@ -44,7 +44,7 @@ export async function bundle({
     legalComments: 'none',
     // Packages work without their native modules.
     external: ['*.node'],
-    plugins: [originalPlaces(join(root, folder))],
+    plugins: [requiredHttp, originalPlaces(join(root, folder))],
     banner: { js: placeFunctions },
     metafile: true,
     write: false,
@@ -101,6 +101,22 @@ export async function bundlePage(root: string, target: string): Promise<Metafile
 function asAscii(code: string): string {
   return code.replace(/[\u0080-\uffff]/g, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}`);
 }
+
+/**
+ * An import of node:http reads all of its exports, and so loads Node's whole `fetch` library for `WebSocket`. That took a sixth of
+ * the time of a `shoal` command. `require` reads only the exports that are used.
+ */
+const requiredHttp: Plugin = {
+  name: 'required-http',
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /^(node:)?http$/ }, ({ kind }) =>
+      kind === 'require-call' ? undefined : { path: 'http', namespace: 'required' },
+    );
+    onLoad({ filter: /^http$/, namespace: 'required' }, () => ({
+      contents: "module.exports = require('node:http');",
+    }));
+  },
+};
 
 /** Modules find files next to them (threads, .proto files, package.json) by their original paths. */
 function originalPlaces(folder: string): Plugin {

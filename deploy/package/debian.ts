@@ -30,6 +30,8 @@ export interface DebianOptions {
   readonly folder: string;
   readonly manifest: Manifest;
   readonly architecture: Architecture;
+  /** xz takes half a minute of CPU time, which is wasted on a package that is installed at once. */
+  readonly isCompressed: boolean;
 }
 
 /** Builds the package; returns its path. */
@@ -91,7 +93,8 @@ export function buildDebian(options: DebianOptions): string {
     write('DEBIAN/control', control(manifest, architecture, sizeKiB));
     const path = join(folder, `shoal_${manifest.version}_${architecture}.deb`);
     // Higher levels of xz take a minute for Node.
-    execFileSync('dpkg-deb', ['--build', '--root-owner-group', '-Zxz', '-z1', tree, path], {
+    const compression = options.isCompressed ? ['-Zxz', '-z1'] : ['-Znone'];
+    execFileSync('dpkg-deb', ['--build', '--root-owner-group', ...compression, tree, path], {
       stdio: 'ignore',
     });
     return path;

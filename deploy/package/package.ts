@@ -1,6 +1,7 @@
 /**
  * `npm run package [-- npm] [deb] [image]`: builds packages into dist/packages; without a name the first two. The image is built by
  * the engine that `docker` uses. BASE names its base image, ARCHITECTURES those of the Debian packages (amd64,arm64).
+ * COMPRESS=no builds Debian packages without compression, which is quicker.
  */
 import { execFileSync } from 'node:child_process';
 import { copyFileSync, mkdirSync, rmSync } from 'node:fs';
@@ -14,6 +15,7 @@ const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..', '..');
 const folder = join(root, 'dist', 'packages');
 const contents = join(folder, 'contents');
 const kinds = ['npm', 'deb', 'image'] as const;
+const isCompressed = process.env.COMPRESS !== 'no';
 
 function say(path: string): void {
   console.log(relative(process.cwd(), path));
@@ -42,7 +44,7 @@ function buildImage(manifest: Manifest): void {
   mkdirSync(context, { recursive: true });
   copyFileSync(join(root, 'deploy/package/Dockerfile'), join(context, 'Dockerfile'));
   const architecture = ownArchitecture();
-  const built = buildDebian({ root, contents, folder: context, manifest, architecture });
+  const built = buildDebian({ root, contents, folder: context, manifest, architecture, isCompressed });
   copyFileSync(built, join(context, 'shoal.deb'));
   rmSync(built);
   const base = process.env.BASE ? ['--build-arg', `BASE=${process.env.BASE}`] : [];
@@ -59,7 +61,7 @@ async function main(names: readonly string[]): Promise<void> {
   if (wanted.includes('npm')) buildNpm(manifest);
   if (wanted.includes('deb')) {
     for (const architecture of wantedArchitectures()) {
-      say(buildDebian({ root, contents, folder, manifest, architecture }));
+      say(buildDebian({ root, contents, folder, manifest, architecture, isCompressed }));
     }
   }
   if (wanted.includes('image')) buildImage(manifest);

@@ -36,7 +36,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/docker/stock-worker': { seconds: 47 },
   'lab/docker/users': { seconds: 9 },
   'lab/hosts/changed-addresses': { seconds: 45 },
-  'lab/hosts/changed-machines': { seconds: 58 },
+  'lab/hosts/changed-machines': { seconds: 92, mostlyWaits: true },
   'lab/hosts/firewall-diagnosis': { seconds: 101, mostlyWaits: true },
   'lab/hosts/firewalls': { seconds: 39, hasTwoEngines: true },
   'lab/hosts/host-networks': { seconds: 42 },
@@ -90,7 +90,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/volumes/backups': { seconds: 137 },
   'lab/volumes/compose-mounts': { seconds: 44 },
   'lab/volumes/moves': { seconds: 58 },
-  'lab/volumes/ownership': { seconds: 165 },
+  'lab/volumes/ownership': { seconds: 185, mostlyWaits: true },
   'lab/volumes/total-loss': { seconds: 65 },
 };
 

@@ -14,5 +14,6 @@ export async function buildDebianPackage(folder: string): Promise<string> {
     folder,
     manifest,
     architecture: process.arch === 'arm64' ? 'arm64' : 'amd64',
+    isCompressed: false,
   });
 }

@@ -57,7 +57,10 @@ describe('lab: installations', () => {
     return join(packages, name ?? ending);
   };
   const debianPackage = () => packageOf(process.arch === 'arm64' ? 'arm64.deb' : 'amd64.deb');
-  const install = (...words: string[]) => run('npm', ['install', '--no-audit', '--no-fund', ...words]);
+  // As on a server without a compiler: the optional native modules of the development tools are not built.
+  const env = { ...process.env, CC: 'false', CXX: 'false' };
+  const install = (...words: string[]) =>
+    run('npm', ['install', '--no-audit', '--no-fund', ...words], { env });
   const withPrograms = (path: string) => apart(oneNodeCluster, `${path}:${process.env.PATH}`);
 
   it('the npm package', async function () {
@@ -141,7 +144,12 @@ describe('lab: installations', () => {
       const host = lab.host(1);
       const built = await run(process.execPath, ['dist/deploy/package/package.js', 'image'], {
         cwd: repositoryRoot,
-        env: { ...process.env, DOCKER_HOST: `unix://${host.dockerSocket}`, BASE: 'debian:lab' },
+        env: {
+          ...process.env,
+          DOCKER_HOST: `unix://${host.dockerSocket}`,
+          BASE: 'debian:lab',
+          COMPRESS: 'no',
+        },
       });
       const image = built.stdout.trim().split('\n').at(-1)!;
       const simulated = ['--network', 'none', '--entrypoint', 'sh', image, '-c', oneNodeCluster];

@@ -46,7 +46,10 @@ async function buildIn(folder: string): Promise<void> {
   if (hasPackagesOf(folder)) {
     symlinkSync(realpathSync(join(repositoryRoot, 'node_modules')), join(folder, 'node_modules'));
   } else {
-    await run('npm', ['ci', '--no-audit', '--no-fund', '--loglevel=error'], { cwd: folder });
+    // The scripts would compile optional modules of the tests, and build the release a second time.
+    await run('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error'], {
+      cwd: folder,
+    });
   }
   await run('npm', ['run', '-s', 'build'], { cwd: folder });
 }
