@@ -325,8 +325,8 @@ function isSuccess({ statusCode = 0 }: IncomingMessage): boolean {
 }
 
 function errorOf({ statusCode = 0, headers }: IncomingMessage, body: string): ShoalError {
-  const { code, message } = errorOfResponse(statusCode, headers[errorCodeHeader], body);
-  return new ShoalError(code, withShoalCommands(message));
+  const { code, message, details } = errorOfResponse(statusCode, headers[errorCodeHeader], body);
+  return new ShoalError(code, withShoalCommands(message), { details });
 }
 
 /** The daemon's messages quote commands of `docker`; the user of this program types `shoal`. */

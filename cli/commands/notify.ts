@@ -1,5 +1,7 @@
 /** shoal notify: the webhooks that are told when problems begin and end. */
+
 import { type Command, Option } from 'commander';
+import { lacksRoute } from '../../proto/api/http-errors.ts';
 import {
   type ListedWebhook,
   type TestedWebhook,
@@ -7,7 +9,7 @@ import {
   type WebhookRequest,
   webhookFormats,
 } from '../../proto/api/notifications.ts';
-import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
+import { ShoalError } from '../../proto/runtime/errors.ts';
 import { type Context, forEach, listOptions } from '../client/command-context.ts';
 import { askSecret } from '../client/secret-prompt.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../output/output.ts';
@@ -86,9 +88,8 @@ function checkedName(name: string): string {
   return name;
 }
 
-/** A daemon that lacks the routes sends no code of its own. */
 function explainOlderDaemon(error: unknown): never {
-  if (!isShoalError(error, 'not-found') || error.message !== 'page not found') throw error;
+  if (!lacksRoute(error)) throw error;
   throw new ShoalError(
     'not-supported',
     'this daemon sends no notifications: upgrade all managers to Shoal 0.3.0 or newer (docs/upgrade.md)',

@@ -3,10 +3,12 @@
  * the constraints. A paused node keeps its task but gets no new one. A key is a service (all nodes and the rolling
  * update) or `service@node` (one node).
  */
+
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import type { Task } from '../../proto/objects/objects.ts';
 import type { Change } from '../model/change.ts';
 import { earlier, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
+import { isRollingOut } from '../model/services/update-progress.ts';
 import { slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { rollOut } from './rolling-update.ts';
@@ -19,7 +21,7 @@ import {
   type ServiceContext,
   stopTask,
 } from './slot/service-context.ts';
-import { isActive, isRollingOut, lastActiveTask, type Slot } from './slot/slot.ts';
+import { isActive, lastActiveTask, type Slot } from './slot/slot.ts';
 import { awaitsStop, repairSlot, type SlotRepair } from './slot/slot-repair.ts';
 
 export const global = serviceReconciler('global', 'Global', {

@@ -10,6 +10,7 @@
  *
  * A key is a service or, when only one slot is affected, its slot (as slotKey of model/tables.ts).
  */
+
 import type { Service, Task } from '../../proto/objects/objects.ts';
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
@@ -23,6 +24,7 @@ import {
   type Reconciliation,
   reconciliation,
 } from '../model/reconciler-interface.ts';
+import { endedByItself } from '../model/services/failures.ts';
 import { modeName, slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { inBatches, type Step } from './batching.ts';
@@ -36,7 +38,7 @@ import {
   type ServiceContext,
   stopTask,
 } from './slot/service-context.ts';
-import { endedByItself, isActive, isOfIteration, lastActiveTask, type Slot } from './slot/slot.ts';
+import { isActive, isOfIteration, lastActiveTask, type Slot } from './slot/slot.ts';
 import { awaitsStop, repairSlot } from './slot/slot-repair.ts';
 
 type JobMode = 'ReplicatedJob' | 'GlobalJob';

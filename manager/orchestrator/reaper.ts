@@ -10,7 +10,7 @@ import { type Service, type ServiceRevision, stackLabel, type Task } from '../..
 import { isTerminal } from '../../proto/objects/task-state.ts';
 import type { Change } from '../model/change.ts';
 import { nothing, type Reconciler, type Reconciliation } from '../model/reconciler-interface.ts';
-import { isAttempt } from '../model/services/update-progress.ts';
+import { isAttempt, isRollingOut } from '../model/services/update-progress.ts';
 import type { StoreEvent } from '../model/store-event.ts';
 import { beganAt, type Present } from '../model/stored-time.ts';
 import { slotKey } from '../model/tables.ts';
@@ -25,7 +25,6 @@ import {
   isAssigned,
   isOfIteration,
   isPaused,
-  isRollingOut,
   lastActiveTask,
   lastStartedTask,
 } from './slot/slot.ts';

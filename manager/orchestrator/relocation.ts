@@ -4,14 +4,17 @@
  * stop-first it stops when the new one is prepared, and the new one then waits for its end (slot-repair.ts does
  * both). When no node has resources for the new task, a drained node is emptied all the same after a delay.
  */
+
 import type { Task } from '../../proto/objects/objects.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import type { Change } from '../model/change.ts';
 import { earlier, nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
+import { endedByItself } from '../model/services/failures.ts';
+import { isRollingOut } from '../model/services/update-progress.ts';
 import { slotsAtATime } from './batching.ts';
 import { drainReason, moveOrder } from './slot/disruption.ts';
 import { createTask, type ServiceContext, stopTask } from './slot/service-context.ts';
-import { createdAtMs, endedByItself, isActive, isPaused, isRollingOut, isServing } from './slot/slot.ts';
+import { createdAtMs, isActive, isPaused, isServing } from './slot/slot.ts';
 import { awaitsStop, type SlotRepair } from './slot/slot-repair.ts';
 
 /**

@@ -2,10 +2,12 @@
  * Replicated services: one slot for each replica. A key is a service (scale, rolling update and all slots) or
  * `service/slot` (one slot).
  */
+
 import type { Service, Task } from '../../proto/objects/objects.ts';
 import { maxReplicasOf } from '../../proto/options/cluster-settings.ts';
 import type { Change } from '../model/change.ts';
 import { earlier, nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
+import { isRollingOut } from '../model/services/update-progress.ts';
 import { modeName, slotKey } from '../model/tables.ts';
 import type { View } from '../model/view.ts';
 import { inBatches, type Step } from './batching.ts';
@@ -13,7 +15,7 @@ import { relocate } from './relocation.ts';
 import { rollOut } from './rolling-update.ts';
 import { type EventOf, serviceReconciler } from './service-reconciler.ts';
 import { createTask, removeTask, type ServiceContext } from './slot/service-context.ts';
-import { isActive, isRollingOut, type Slot, scaleDownOrder, slotsOf } from './slot/slot.ts';
+import { isActive, type Slot, scaleDownOrder, slotsOf } from './slot/slot.ts';
 import { awaitsStop, repairSlot, type SlotRepair } from './slot/slot-repair.ts';
 
 export const replicated = serviceReconciler('replicated', 'Replicated', {

@@ -18,26 +18,18 @@ import { earlier, nothing, type Reconciliation, reconciliation } from '../model/
 import { describeRouteConflict } from '../model/routes/route-checks.ts';
 import { isBlockedByReplaced } from '../model/services/blocked-replacement.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
+import { endedByItself } from '../model/services/failures.ts';
 import { firstMissing, referencesOf } from '../model/services/object-references.ts';
 import { withCurrentCredentials } from '../model/services/pull-credentials.ts';
 import { withCurrentReplicas } from '../model/services/replica-count.ts';
 import { withRecord } from '../model/services/service-changes.ts';
-import { isAttempt, settledAtMs, updateTimes } from '../model/services/update-progress.ts';
+import { isAttempt, isRollingOut, settledAtMs, updateTimes } from '../model/services/update-progress.ts';
 import { beganAt } from '../model/stored-time.ts';
 import { mayClaim } from '../model/volumes/claims.ts';
 import { slotsAtATime } from './batching.ts';
 import { mustStopFirst } from './slot/partition-policy.ts';
 import { createTask, type ServiceContext, stopTask } from './slot/service-context.ts';
-import {
-  createdAtMs,
-  endedByItself,
-  isActive,
-  isAssigned,
-  isPaused,
-  isRollingOut,
-  isServing,
-  lastActiveTask,
-} from './slot/slot.ts';
+import { createdAtMs, isActive, isAssigned, isPaused, isServing, lastActiveTask } from './slot/slot.ts';
 import { awaitsStop, type SlotRepair } from './slot/slot-repair.ts';
 
 interface SlotProgress {

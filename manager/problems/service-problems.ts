@@ -6,12 +6,12 @@ import { changedAtMs, type Details, problemOf } from '../../proto/problems/probl
 import { pausedUpdate, serviceObject } from '../../proto/problems/shared-rules.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
-import { lostSince, stableRunMs } from '../model/services/failures.ts';
+import { endedByItself, lostSince, stableRunMs } from '../model/services/failures.ts';
+import { isRollingOut } from '../model/services/update-progress.ts';
 import { isRecent } from '../model/stored-time.ts';
 import { explainLimit, reasonOf } from '../model/task-reason.ts';
 import type { View } from '../model/view.ts';
 import {
-  endedByItself,
   isStartingAsAsked,
   lackingSince,
   lacksAddress,
@@ -63,12 +63,8 @@ export function serviceProblems(view: View, service: Service, now: number, isLis
 export function isSettled(view: View, service: Service, now: number): boolean {
   const scene = sceneOf(view, service, now);
   const isWaiting = scene.slots.some(({ task }) => !runs(view, task) && task.Status.State !== 'complete');
-  if (isWaiting || isUpdating(service) || scene.filled < scene.wanted) return false;
+  if (isWaiting || isRollingOut(service) || scene.filled < scene.wanted) return false;
   return !(crashLoop(scene) ?? failedRuns(scene) ?? pausedUpdate(service) ?? rolledBack(scene));
-}
-
-function isUpdating({ UpdateStatus }: Service): boolean {
-  return UpdateStatus?.State === 'updating' || UpdateStatus?.State === 'rollback_started';
 }
 
 function sceneOf(view: View, service: Service, now: number): Scene {
@@ -175,7 +171,7 @@ function failedRuns({ view, service, name }: Scene): Found | undefined {
 function noRestart(scene: Scene): Found | undefined {
   const { view, service, name, now } = scene;
   // An update starts tasks in these slots again.
-  if (isUpdating(service) || scene.filled >= scene.wanted) return undefined;
+  if (isRollingOut(service) || scene.filled >= scene.wanted) return undefined;
   const finished = scene.empty.filter((slot) => slot.isFinished && refusingPolicy(view, slot.task));
   const failed = finished.filter((slot) => !hasDoneItsWork(view, slot));
   const slot =
@@ -297,7 +293,7 @@ function rolledBack({ service, name, now }: Scene): Problem | undefined {
 /** The old tasks still run, and no new one starts. */
 function waitingUpdate(scene: Scene): Problem | undefined {
   const { view, service, name, now } = scene;
-  if (!isUpdating(service)) return undefined;
+  if (!isRollingOut(service)) return undefined;
   const { State, StartedAt = '' } = service.UpdateStatus!;
   const stuck = (reason: string, sinceMs: number) =>
     problemOf(serviceObject(service), 'update-stuck', {

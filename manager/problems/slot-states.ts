@@ -6,7 +6,7 @@ import { matchesConstraints, parseConstraints } from '../../proto/options/placem
 import { groupBy } from '../../proto/runtime/grouping.ts';
 import { waitsOnFullNetwork } from '../model/networks/address-supply.ts';
 import { clusterAttachments, hasAddresses } from '../model/networks/network-attachment.ts';
-import { failuresWith, lostSince, notRunningSince } from '../model/services/failures.ts';
+import { endedByItself, failuresWith, lostSince, notRunningSince } from '../model/services/failures.ts';
 import { isRecent } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
 
@@ -77,10 +77,6 @@ function retiredAtMs({ Private }: Task): number {
 
 export function runs(view: View, { Status, NodeID }: Task): boolean {
   return Status.State === 'running' && lostSince(view, NodeID) === undefined;
-}
-
-export function endedByItself({ Status: { State } }: Task): boolean {
-  return State === 'complete' || State === 'failed' || State === 'rejected';
 }
 
 /** Whether the task is starting because a user asked for it, and nothing has gone wrong so far. */

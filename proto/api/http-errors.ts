@@ -46,8 +46,16 @@ export function errorResponse(error: unknown, otherwise: ErrorCode) {
 /** The error that a response reports. `code` is the value of errorCodeHeader. */
 export function errorOfResponse(status: number, code: unknown, body: string): ShoalError {
   const message = messageOfBody(body, status).replace(/^rpc error: code = \w+ desc = /, '');
-  const isKnown = typeof code === 'string' && isErrorCode(code);
-  return new ShoalError(isKnown ? code : foreignCode(status, message), message);
+  if (typeof code === 'string' && isErrorCode(code)) return new ShoalError(code, message);
+  return new ShoalError(foreignCode(status, message), message, { details: code ? {} : { sentCode: 'none' } });
+}
+
+/**
+ * Whether the daemon lacks a route that 0.3.0 added. Daemons that have such a route send a code with every error. It
+ * says nothing about older routes, where a missing object has no code either.
+ */
+export function lacksRoute(error: unknown): boolean {
+  return isShoalError(error, 'not-found') && error.details.sentCode === 'none';
 }
 
 /** Docker Engines and daemons up to 0.2.0 send no code, and only their message tells a conflict from other failures. */

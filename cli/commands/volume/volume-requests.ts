@@ -1,4 +1,5 @@
 /** The requests that several commands make about volumes. */
+import { lacksRoute } from '../../../proto/api/http-errors.ts';
 import type { InspectedVolume, ListedVolume } from '../../../proto/api/volumes.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { ApiClient } from '../../client/api-client.ts';
@@ -24,9 +25,9 @@ export function getVolumes(client: ApiClient, query: Record<string, string | und
   return client.get<ListedVolume[]>('/swarm/volumes', query).catch(explainOlderDaemon);
 }
 
-/** Throws `error`, or a clearer one when the daemon lacks the route. Such a daemon sends no code of its own. */
+/** Throws `error`, or a clearer one when the daemon lacks the route. */
 export function explainOlderDaemon(error: unknown): never {
-  if (!isShoalError(error, 'not-found') || error.message !== 'page not found') throw error;
+  if (!lacksRoute(error)) throw error;
   throw new ShoalError(
     'not-supported',
     'this daemon does not record volumes: upgrade it to Shoal 0.3.0 or newer (docs/upgrade.md). "docker volume" shows those of its engine',

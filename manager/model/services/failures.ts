@@ -8,6 +8,12 @@ import type { View } from '../view.ts';
 export const stableRunMs = 10 * 60_000;
 const longestText = 1_000;
 
+/** Whether a task ended by itself: it was not stopped, and its node was not lost. */
+export function endedByItself(task: Task): boolean {
+  const { State } = task.Status;
+  return State === 'complete' || State === 'failed' || State === 'rejected';
+}
+
 /** The failures of the slot, with the end of `task`, which ended by itself, as the last one. */
 export function failuresWith(task: Task): Failures {
   const { State, Err, Timestamp } = task.Status;

@@ -42,8 +42,7 @@ export function settledAtMs(task: Task): number | undefined {
  * What the present update or rollback waits for, in addition to its stored message. `now` in ms since the epoch.
  */
 export function explainUpdate(view: View, service: Service, now: number): Reason {
-  const state = service.UpdateStatus?.State;
-  if (state !== 'updating' && state !== 'rollback_started') return { kind: 'none' };
+  if (!isRollingOut(service)) return { kind: 'none' };
   const isDirty = dirtyTest(view, service);
   const tasks = view.find('task', 'service', service.ID);
   const active = tasks.filter(
@@ -78,4 +77,10 @@ export function explainUpdate(view: View, service: Service, now: number): Reason
 
 function time(atMs: number): string {
   return new Date(atMs).toISOString();
+}
+
+/** Whether a rolling update or rollback of the service is in progress. */
+export function isRollingOut(service: Service): boolean {
+  const state = service.UpdateStatus?.State;
+  return state === 'updating' || state === 'rollback_started';
 }

@@ -13,12 +13,13 @@ import { serviceOption } from '../../../proto/options/service-options.ts';
 import { exclusiveVolume } from '../../../proto/options/volume-mounts.ts';
 import { formatDurationMs } from '../../../proto/syntax/duration.ts';
 import type { ChangeOf } from '../../model/change.ts';
+import { endedByItself } from '../../model/services/failures.ts';
 import { beganAt } from '../../model/stored-time.ts';
 import { slotKey } from '../../model/tables.ts';
 import { volumeOnNodeOf } from '../../model/volumes/location.ts';
 import { ownerDown } from '../../model/volumes/wait-reasons.ts';
 import { type ServiceContext, specOf } from './service-context.ts';
-import { endedByItself, isActive, isAssigned } from './slot.ts';
+import { isActive, isAssigned } from './slot.ts';
 
 const firstRepeatedLossMs = 5_000;
 const maximumRepeatedLossMs = 60_000;

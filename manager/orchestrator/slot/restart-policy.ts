@@ -2,10 +2,12 @@
  * The restart policy: whether and when an ended task is restarted. It follows SwarmKit's rules, and depends only on
  * the slot's stored tasks.
  */
+
 import type { RestartPolicy, Task } from '../../../proto/objects/objects.ts';
+import { endedByItself } from '../../model/services/failures.ts';
 import { endsAt } from '../../model/stored-time.ts';
 import { type ServiceContext, specOf } from './service-context.ts';
-import { createdAtMs, endedByItself } from './slot.ts';
+import { createdAtMs } from './slot.ts';
 
 const nanosecondsPerMs = 1e6;
 const defaultDelayMs = 5_000;

@@ -8,8 +8,8 @@ import { isTerminal } from '../../../proto/objects/task-state.ts';
 import type { Change, ChangeOf } from '../../model/change.ts';
 import { earlier } from '../../model/reconciler-interface.ts';
 import { isResponsive } from '../../model/services/dependencies.ts';
-import { failuresWith } from '../../model/services/failures.ts';
-import { isAttempt } from '../../model/services/update-progress.ts';
+import { endedByItself, failuresWith } from '../../model/services/failures.ts';
+import { isAttempt, isRollingOut } from '../../model/services/update-progress.ts';
 import { beganAt } from '../../model/stored-time.ts';
 import { drainReason, lossReason } from './disruption.ts';
 import { explainToleration, graceMsOf, stopDeadline, toleratedUntil } from './partition-policy.ts';
@@ -17,12 +17,10 @@ import { mayRestart, restartDelayMs, startsAt } from './restart-policy.ts';
 import { createTask, type ServiceContext, stopForServing, stopTask } from './service-context.ts';
 import {
   createdAtMs,
-  endedByItself,
   goalState,
   isActive,
   isAssigned,
   isPaused,
-  isRollingOut,
   isServing,
   lastActiveTask,
   type Slot,

@@ -40,12 +40,6 @@ export function isAssigned(task: Task): boolean {
   return compareTaskStates(task.Status.State, 'assigned') >= 0;
 }
 
-/** Whether a task ended by itself: it was not stopped, and its node was not lost. */
-export function endedByItself(task: Task): boolean {
-  const { State } = task.Status;
-  return State === 'complete' || State === 'failed' || State === 'rejected';
-}
-
 /**
  * The task that was active last, which decides the state of a slot without an active one. Tasks that are to be
  * removed don't count.
@@ -73,12 +67,6 @@ function retiredAtMs(task: Task): number {
 /** When a task was created, in ms since the epoch. */
 export function createdAtMs(task: Task): number {
   return Date.parse(task.CreatedAt);
-}
-
-/** Whether a rolling update or rollback of the service is in progress. */
-export function isRollingOut(service: Service): boolean {
-  const state = service.UpdateStatus?.State;
-  return state === 'updating' || state === 'rollback_started';
 }
 
 /** Whether an update or rollback of the service was paused because of failures. */

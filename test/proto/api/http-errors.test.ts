@@ -4,6 +4,7 @@ import {
   errorCodeHeader,
   errorOfResponse,
   errorResponse,
+  lacksRoute,
   swarmError,
 } from '../../../proto/api/http-errors.ts';
 import { type ErrorCode, errorTable, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -22,6 +23,17 @@ describe('proto/api/http-errors', () => {
   it('has only Docker’s message in the body, with SwarmKit’s prefix once', () => {
     const { body } = errorResponse(asSwarmError(swarmError('not-found', 'gone')), 'internal');
     assert.deepEqual(JSON.parse(body), { message: 'rpc error: code = NotFound desc = gone' });
+  });
+
+  it('tells a daemon without the route from a missing object, whatever the message is', () => {
+    for (const [status, code, message, expected] of [
+      [404, undefined, 'page not found', true],
+      [404, null, 'Not Found', true],
+      [404, 'not-found', 'page not found', false],
+      [404, 'of-a-later-release', 'page not found', false],
+      [503, undefined, 'page not found', false],
+    ] as const)
+      assert.equal(lacksRoute(errorOfResponse(status, code, message)), expected, `${status} ${code}`);
   });
 
   it('recognizes a conflict from a daemon that sends no code, or an unknown one', () => {

@@ -1,8 +1,9 @@
 /** A dialog that shows the managers' plan for an action, and runs the action only with that plan's version. */
+
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
+import { lacksRoute } from '../../../../proto/api/http-errors.ts';
 import type { ActionPlan } from '../../../../proto/api/services.ts';
-import { isShoalError } from '../../../../proto/runtime/errors.ts';
 import { Dialog } from '../actions/dialog.tsx';
 import { call } from '../data/api.ts';
 import { byId } from '../data/cluster.ts';
@@ -59,8 +60,7 @@ function withNames(message: string): string {
   return message.replace(/\b[a-z0-9]{25}\b/g, nameOf);
 }
 
-/** A daemon without the route sends no code of its own. */
 function explain(error: unknown): never {
-  if (!isShoalError(error, 'not-found') || error.message !== 'page not found') throw error;
+  if (!lacksRoute(error)) throw error;
   throw new Error('this manager can’t show a plan. Upgrade it to Shoal 0.3.0, or use the command below');
 }
