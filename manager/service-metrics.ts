@@ -4,7 +4,7 @@ import type { ServiceStatus } from '../proto/api/docker.ts';
 import type { Service } from '../proto/objects/objects.ts';
 import { isTerminal } from '../proto/objects/task-state.ts';
 import type { Clock } from '../proto/runtime/runtime.ts';
-import { downNodes, statusOf } from './api/http/object-responses.ts';
+import { lostNodes, statusOf } from './api/http/object-responses.ts';
 import { runInSlices } from './event-loop/time-slicing.ts';
 import type { Store } from './store/store.ts';
 
@@ -31,7 +31,7 @@ export function addServiceGauges(registry: Registry, readStore: () => Store | un
   gauge('shoal_service_tasks_desired', 'Tasks that a service should have', (s) => s.DesiredTasks);
   gauge(
     'shoal_service_tasks_running',
-    'Tasks of a service that run on nodes that are up',
+    'Tasks of a service that run on nodes that are up and whose engine answers',
     (s) => s.RunningTasks,
   );
   new Gauge({
@@ -52,10 +52,10 @@ export function addServiceGauges(registry: Registry, readStore: () => Store | un
 async function statusesOf(store: Store | undefined, clock: Clock): Promise<Map<string, ServiceStatus>> {
   const statuses = new Map<string, ServiceStatus>();
   if (!store) return statuses;
-  const down = downNodes(store);
+  const lost = lostNodes(store);
   const steps = function* () {
     for (const service of store.list('service')) {
-      statuses.set(service.Spec.Name, countsOf(store, service, down));
+      statuses.set(service.Spec.Name, countsOf(store, service, lost));
       yield;
     }
   };
@@ -64,8 +64,8 @@ async function statusesOf(store: Store | undefined, clock: Clock): Promise<Map<s
 }
 
 /** As the API counts, but for jobs: there a job that is done, or waits for its schedule, still desires tasks. */
-function countsOf(store: Store, service: Service, down: ReadonlySet<string>): ServiceStatus {
-  const status = statusOf(store, service, down);
+function countsOf(store: Store, service: Service, lost: ReadonlySet<string>): ServiceStatus {
+  const status = statusOf(store, service, lost);
   if (!service.Spec.Mode.ReplicatedJob && !service.Spec.Mode.GlobalJob) return status;
   const unfinished = store
     .find('task', 'service', service.ID)

@@ -150,6 +150,6 @@ function reasonOf(container: ContainerState): string {
   }
   if (container.error !== '') reasons.push(container.error);
   if (container.endedWithEngine) reasons.push('the container engine or its host was stopped');
-  const exit = container.endedWithEngine && container.exitCode === 0 ? 'exit' : 'non-zero exit';
+  const exit = container.exitCode === 0 ? 'exit' : 'non-zero exit';
   return [`task: ${exit} (${container.exitCode})`, ...reasons].join(': ');
 }

@@ -20,6 +20,7 @@ import type {
   TaskSpec,
   Version,
 } from '../../../proto/objects/objects.ts';
+import { lostSince } from '../../model/services/failures.ts';
 import { slotKey } from '../../model/tables.ts';
 import { reasonForList } from '../../model/task-reason.ts';
 import type { View } from '../../model/view.ts';
@@ -150,17 +151,17 @@ export function withDefaults(service: Service): Service {
 /**
  * The numbers of running, desired and completed tasks of a service. For a job only its present iteration counts; its
  * desired tasks are those that may run at a time (replicated) or have yet to complete (global). Running tasks of
- * nodes that are down don't count: SwarmKit counts them, and a service then looks complete that is not.
- * `down`: the result of downNodes, for callers that go through many services.
+ * nodes that are down, or whose engine does not answer, don't count: SwarmKit counts them, and a service then looks
+ * complete that is not. `lost`: the result of lostNodes, for callers that go through many services.
  */
 export function statusOf(
   view: View,
   service: Service,
-  down?: ReadonlySet<string | undefined>,
+  lost?: ReadonlySet<string | undefined>,
 ): ServiceStatus {
   const iteration = service.JobStatus?.JobIteration.Index;
   const { Global, Replicated, ReplicatedJob, GlobalJob } = service.Spec.Mode;
-  const isDown = ({ NodeID }: Task) => down?.has(NodeID) ?? view.get('node', NodeID)?.Status.State === 'down';
+  const isLost = ({ NodeID }: Task) => lost?.has(NodeID) ?? isNodeLost(view, NodeID);
   let RunningTasks = 0;
   let wanted = 0;
   // A slot may have completed twice when a lost node came back.
@@ -168,7 +169,7 @@ export function statusOf(
   for (const task of view.find('task', 'service', service.ID)) {
     if (iteration !== undefined && task.JobIteration?.Index !== iteration) continue;
     const { State } = task.Status;
-    if (State === 'running' && !isDown(task)) RunningTasks += 1;
+    if (State === 'running' && !isLost(task)) RunningTasks += 1;
     if (State === 'complete') completed?.add(slotKey(task));
     const mayBeWanted = Global || (GlobalJob && State !== 'complete');
     if (mayBeWanted && task.DesiredState !== 'shutdown' && task.DesiredState !== 'remove') wanted += 1;
@@ -178,9 +179,13 @@ export function statusOf(
   return { RunningTasks, DesiredTasks, CompletedTasks: completed?.size ?? 0 };
 }
 
-/** The ids of the nodes that are down. */
-export function downNodes(view: View): ReadonlySet<string> {
-  return new Set(view.find('node', 'state', 'down').map(({ ID }) => ID));
+/** The ids of the nodes that are down, or whose engine does not answer. */
+export function lostNodes(view: View): ReadonlySet<string> {
+  return new Set(view.list('node').flatMap(({ ID }) => (isNodeLost(view, ID) ? ID : [])));
+}
+
+function isNodeLost(view: View, id: Task['NodeID']): boolean {
+  return view.get('node', id)?.Status.State === 'down' || lostSince(view, id) !== undefined;
 }
 
 /**

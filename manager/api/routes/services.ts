@@ -29,7 +29,7 @@ import {
   valuesOf,
 } from '../http/filters.ts';
 import { lookup } from '../http/lookup.ts';
-import { downNodes, serviceJson, serviceResponse, statusOf, withDefaults } from '../http/object-responses.ts';
+import { lostNodes, serviceJson, serviceResponse, statusOf, withDefaults } from '../http/object-responses.ts';
 import { planOf, removalPlanOf, requirePlan } from '../http/plans.ts';
 import {
   apiVersion,
@@ -63,10 +63,10 @@ export function serviceRoutes(host: ApiHost): Router {
     const withStatus = apiVersion(request) >= statusMinor && strictFlag(request, 'status');
     const { store } = await managedCluster(host, request);
     const services = listServices(store, filters);
-    const down = withStatus ? downNodes(store) : undefined;
+    const lost = withStatus ? lostNodes(store) : undefined;
     await streamList(
       response,
-      services.map((service) => ({ service, status: down && statusOf(store, service, down) })),
+      services.map((service) => ({ service, status: lost && statusOf(store, service, lost) })),
       ({ service, status }) => serviceJson(service, status),
     );
   });

@@ -82,15 +82,15 @@ export interface Missed {
   readonly afterMs: number;
 }
 
-/** The reason as text. `hasLeft`: the agent closed the session itself. */
+/** The reason as text, in the past tense because it is stored and read much later. `hasLeft`: the agent closed the session itself. */
 export function timeoutReason(missed: Missed, hasLeft: boolean): string {
   const seconds = Number((missed.afterMs / 1000).toFixed(1));
   if (missed.sessionId === undefined) {
     return `heartbeat failure: the node did not come back within ${seconds} s after the leader changed or the cluster was restored`;
   }
   if (hasLeft)
-    return `heartbeat failure: the agent's connection ended, and the node has sent nothing for ${seconds} s`;
-  return `heartbeat failure: the node has sent nothing for ${seconds} s`;
+    return `heartbeat failure: the agent's connection ended, and the node was marked as down after ${seconds} s of silence`;
+  return `heartbeat failure: the node was marked as down after ${seconds} s of silence`;
 }
 
 export class SessionTable {

@@ -130,7 +130,7 @@ describe('transition', () => {
       'running',
       'running',
       exited(0, { health: 'unhealthy', healthOutput: 'curl: (7)' }),
-      advance('failed', 'started', 'task: non-zero exit (0): unhealthy container: curl: (7)'),
+      advance('failed', 'started', 'task: exit (0): unhealthy container: curl: (7)'),
     ],
     [
       'removed by hand',

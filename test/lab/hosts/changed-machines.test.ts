@@ -123,7 +123,7 @@ describe('lab: machines that change', () => {
       const { Status } = await nodeNamed(manager, third.name);
       return Status.State === 'down' && Status;
     });
-    assert.ok(Number(/has sent nothing for ([\d.]+) s/.exec(Message)?.[1]) < 5, Message);
+    assert.ok(Number(/marked as down after ([\d.]+) s/.exec(Message)?.[1]) < 5, Message);
     await manager.shoal('node', 'rm', third.name);
   });
 

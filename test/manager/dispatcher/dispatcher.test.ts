@@ -206,7 +206,7 @@ describe('dispatcher', () => {
       await bed.clock.run(downAfterMs(1_000) - 2_999);
       const status = bed.node('node1').Status;
       assert.equal(status.State, 'down');
-      assert.match(status.Message ?? '', /^heartbeat failure: the node has sent nothing/);
+      assert.match(status.Message ?? '', /^heartbeat failure: the node was marked as down after/);
       assert.equal(status.Addr, '10.0.0.1');
       assert.ok(isShoalError(sink.ended?.error, 'timeout'));
       assert.throws(

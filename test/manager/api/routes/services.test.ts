@@ -1,6 +1,8 @@
 /** Services and their tasks through the HTTP API. */
+
 import assert from 'node:assert/strict';
 import { asId, type NodeId, newId, type ServiceId } from '../../../../proto/objects/ids.ts';
+import { engineUnavailableLabel } from '../../../../proto/objects/node-labels.ts';
 import { type Answer, TestApi, testNode, testTask } from '../host.ts';
 
 const web = {
@@ -242,10 +244,14 @@ describe('api: services', () => {
     assert.equal((await api.get('/services?status=perhaps')).status, 400);
   });
 
-  it('does not count tasks on a node that is down as running', async () => {
+  it('does not count tasks on a node that is down, or whose engine is stopped, as running', async () => {
     const id = await createOf(web);
     const lost = testNode(newId<NodeId>(api.host.random), 'lost', 'worker');
+    const idle = testNode(newId<NodeId>(api.host.random), 'idle', 'worker');
+    idle.Description.Engine.Labels = { [engineUnavailableLabel]: 'no answer' };
     api.host.apply([
+      { op: 'create', kind: 'node', object: idle },
+      { op: 'create', kind: 'task', object: testTask(api.host, id, { Slot: 3, NodeID: idle.ID }) },
       { op: 'create', kind: 'node', object: { ...lost, Status: { ...lost.Status, State: 'down' } } },
       { op: 'create', kind: 'task', object: testTask(api.host, id, { NodeID: lost.ID }) },
       { op: 'create', kind: 'task', object: testTask(api.host, id, { Slot: 2 }) },

@@ -109,7 +109,7 @@ describe('keepalives in a large cluster', () => {
     it(`find a host without power among ${nodes} after ${seconds} s`, async () => {
       await firstHeartbeat(nodes);
       assert.equal(await secondsUntilDown(), seconds);
-      assert.match(bed.node(nodeId).Status.Message ?? '', /has sent nothing for/);
+      assert.match(bed.node(nodeId).Status.Message ?? '', /marked as down after/);
     });
   }
 

@@ -60,7 +60,7 @@ describe('a daemon whose heartbeats are overdue', () => {
   it('is down after 15 s when its connection is open and its host answers', async () => {
     await register();
     assert.equal(await secondsUntilDown(), 15);
-    assert.match(bed.node(nodeId).Status.Message ?? '', /has sent nothing for 15 s/);
+    assert.match(bed.node(nodeId).Status.Message ?? '', /marked as down after 15 s/);
   });
 
   it('is down after 3.25 s when its host has lost power', async () => {
