@@ -358,11 +358,8 @@ export class TaskController {
         containerId,
         signal: abort.signal,
         onWait: (message) => this.#reportProgress(message),
-        start: () =>
-          this.#progress.during(
-            'waiting for the engine to start its container',
-            semaphore(() => engine.start(containerId)),
-          ),
+        withEngine: (work) => this.#progress.during('waiting for the engine to start its container', work),
+        start: () => semaphore(() => engine.start(containerId)),
       });
     } finally {
       this.#preparing = undefined;

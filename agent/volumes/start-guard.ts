@@ -43,6 +43,8 @@ export interface GuardedStart {
   /** Aborts when the task is no longer wanted. */
   readonly signal: AbortSignal;
   onWait(message: string): void;
+  /** Reports a wait for the engine while `work` takes long. */
+  withEngine<T>(work: Promise<T>): Promise<T>;
   /** Asks the engine to start the container. */
   start(): Promise<void>;
 }
@@ -80,16 +82,12 @@ export class StartGuard {
   async start(start: GuardedStart): Promise<string | undefined> {
     const names = namedVolumes(start.task(), this.#options.node()).map(({ name }) => name);
     if (names.length === 0) {
-      await start.start();
+      await start.withEngine(start.start());
       return undefined;
     }
     try {
       await this.#awaitWriters(start);
-      const found = await Promise.all(names.map((name) => this.#options.volumes.inspect(name)));
-      const isFirstUse = found.some((volume) => volume?.marker?.Generation === 0);
-      return await (isFirstUse
-        ? this.#firstUses(() => this.#checkAndStart(start))
-        : this.#checkAndStart(start));
+      return await start.withEngine(this.#startInTurn(start, names));
     } finally {
       this.#starting.delete(start.containerId);
     }
@@ -156,14 +154,14 @@ export class StartGuard {
   }
 
   /** Resolves when no previous writer runs or can start. The container then counts as starting. */
-  async #awaitWriters({ task, containerId, signal, onWait }: GuardedStart): Promise<void> {
+  async #awaitWriters({ task, containerId, signal, onWait, withEngine }: GuardedStart): Promise<void> {
     const { clock, node } = this.#options;
     for (let waitMs = firstPollMs; ; waitMs = Math.min(waitMs * 2, longestPollMs)) {
       const starting = new Set(this.#starting);
       this.#searches.add(starting);
       let writers: Writer[];
       try {
-        writers = await this.#previousWriters(task(), containerId);
+        writers = await withEngine(this.#previousWriters(task(), containerId));
       } finally {
         this.#searches.delete(starting);
       }
@@ -201,6 +199,12 @@ export class StartGuard {
     for (const id of new Set(startable.map((one) => one.id))) await engine.volumes.preventStart(id);
     // Somebody may have started one of them just before.
     return startable.length === 0 ? writers : list();
+  }
+
+  async #startInTurn(start: GuardedStart, names: readonly string[]): Promise<string | undefined> {
+    const found = await Promise.all(names.map((name) => this.#options.volumes.inspect(name)));
+    const isFirstUse = found.some((volume) => volume?.marker?.Generation === 0);
+    return isFirstUse ? this.#firstUses(() => this.#checkAndStart(start)) : this.#checkAndStart(start);
   }
 
   async #checkAndStart({ task, signal, start }: GuardedStart): Promise<string | undefined> {

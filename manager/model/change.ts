@@ -4,7 +4,7 @@
  */
 import { Packr } from 'msgpackr';
 import type { AuditRecord } from '../../proto/objects/access.ts';
-import type { TaskId } from '../../proto/objects/ids.ts';
+import type { RevisionId, TaskId } from '../../proto/objects/ids.ts';
 import { compareTaskStates, type DesiredState } from '../../proto/objects/task-state.ts';
 import type { IdOf, Kind, ObjectOf } from './tables.ts';
 
@@ -17,7 +17,8 @@ import type { IdOf, Kind, ObjectOf } from './tables.ts';
  *   (the dispatcher a task's Status, an orchestrator its DesiredState). Does nothing when the object is gone. A
  *   task's Status and DesiredState never go backwards by a merge. With `whileServes` it also does nothing when that
  *   task has stopped running since the decision, or its node was lost, so that the last running task is never
- *   stopped for one that has just failed.
+ *   stopped for one that has just failed. With `whileRevision` it does nothing when the task's service has another
+ *   revision by then. Only managers with feature version 2 know that condition.
  * - `remove`: does nothing when the object is gone.
  */
 export type ChangeOf<K extends Kind> =
@@ -29,6 +30,7 @@ export type ChangeOf<K extends Kind> =
       readonly id: IdOf<K>;
       readonly fields: Partial<ObjectOf[K]>;
       readonly whileServes?: TaskId;
+      readonly whileRevision?: RevisionId;
       /** The reason for the task's history. */
       readonly because?: string;
     }

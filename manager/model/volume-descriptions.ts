@@ -80,6 +80,9 @@ function stateOf(view: View, volume: Volume): Pick<ListedVolume, 'State' | 'Prob
     Problem: { Message, Remedies: [...first, ...remedies(view, volume, State)] },
   });
   if (!node) {
+    // The record was made with the node's removal, and the volume may never have belonged to a service.
+    if (!volume.Seen && !isSlotPin(name) && listedUsers(view, name).length === 0)
+      return { State: 'node-removed' };
     const message = `it is on node ${owner}, which is not in the cluster`;
     return failing('node-removed', message, ...(isSlotPin(name) ? [] : ['join that machine to the cluster']));
   }

@@ -279,11 +279,13 @@ export class PlacementAttempt {
     const Timestamp = new Date(this.#now).toISOString();
     const assigned: Task['Status'] = { Timestamp, State: 'assigned', Message: assignedMessage };
     const confirmed: Task['Status'] = { Timestamp, State: 'assigned', Message: confirmedMessage };
-    const assignments = this.#placed.map(({ task, claim }): Change => {
+    const assignments = this.#placed.map(({ task, group, claim }): Change => {
       const fields: Partial<Task> =
         task.NodeID === undefined ? { NodeID: claim.entry.id, Status: assigned } : { Status: confirmed };
       if (claim.generic) fields.AssignedGenericResources = [...claim.generic];
-      return { op: 'merge', kind: 'task', id: task.ID, fields };
+      const change = { op: 'merge', kind: 'task', id: task.ID, fields } as const;
+      // An update of the service that is committed first can tie the task to another node.
+      return group.volumesAsOf ? { ...change, whileRevision: group.volumesAsOf } : change;
     });
     const records = this.#volumes.changes;
     return records.length === 0 ? assignments : [...records, ...assignments];

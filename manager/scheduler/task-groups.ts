@@ -5,10 +5,11 @@
 
 import type { NetworkId, RevisionId } from '../../proto/objects/ids.ts';
 import type { ServiceSpec, Task } from '../../proto/objects/objects.ts';
+import { canStore } from '../model/feature-version.ts';
 import { haveSubnets } from '../model/networks/address-supply.ts';
 import { type Attachment, clusterAttachments, hasAddresses } from '../model/networks/network-attachment.ts';
 import type { View } from '../model/view.ts';
-import { claimsOfSlot } from '../model/volumes/claims.ts';
+import { claimsOfSlot, mayClaim } from '../model/volumes/claims.ts';
 import { type Demand, isWanted, type NodeTable } from './node-table.ts';
 import { asksGeneric, filtersFor } from './placement-filters.ts';
 import { heldTest } from './preemption.ts';
@@ -22,6 +23,8 @@ export interface TaskGroup {
   readonly attachments: readonly Attachment[];
   /** The names of the volumes that decide on the node of each of its tasks. */
   readonly volumes: readonly string[];
+  /** The service's revision from which `volumes` was derived, if other labels or replicas could change them. */
+  readonly volumesAsOf: RevisionId | undefined;
   /** Groups with a lower rank get scarce resources first. */
   readonly rank: number;
   readonly tasks: Task[];
@@ -63,7 +66,7 @@ export function groupByRevision(view: View, pending: readonly Task[], nodes: Nod
   for (const task of pending) {
     const { RevisionID } = task;
     if (!isWaiting(task) || (task.Private.IsDeferred && isHeld(task))) continue;
-    if (!emptyGroups.has(RevisionID)) emptyGroups.set(RevisionID, emptyGroup(view, RevisionID, nodes));
+    if (!emptyGroups.has(RevisionID)) emptyGroups.set(RevisionID, emptyGroup(view, task, nodes));
     const template = emptyGroups.get(RevisionID);
     if (!template || !isAddressable(task, template)) continue;
     const volumes = claimsOfSlot(view, task, template.spec);
@@ -85,9 +88,15 @@ export function needsResources({ demand, asksGeneric }: TaskGroup): boolean {
   return asksGeneric || demand.nanoCpus > 0 || demand.memoryBytes > 0 || demand.ports.length > 0;
 }
 
-function emptyGroup(view: View, revisionId: RevisionId, nodes: NodeTable): TaskGroup | undefined {
+function emptyGroup(
+  view: View,
+  { RevisionID: revisionId, ServiceID }: Task,
+  nodes: NodeTable,
+): TaskGroup | undefined {
   const spec = view.get('revision', revisionId)?.Spec;
   if (!spec) return undefined;
+  const service = view.get('service', ServiceID);
+  const mayChange = service && mayClaim(service.Spec) && canStore(view, 'volume');
   return {
     revisionId,
     spec,
@@ -95,6 +104,7 @@ function emptyGroup(view: View, revisionId: RevisionId, nodes: NodeTable): TaskG
     asksGeneric: asksGeneric(spec),
     attachments: clusterAttachments(view, spec),
     volumes: [],
+    volumesAsOf: mayChange ? service.Private.RevisionID : undefined,
     rank: ranks.other,
     tasks: [],
   };

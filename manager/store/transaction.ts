@@ -157,6 +157,10 @@ export class Transaction {
     return node ? node.Status.State !== 'down' : false;
   }
 
+  #revisionOfService({ ServiceID }: ObjectOf['task']): string | undefined {
+    return (this.#current('service', ServiceID) as ObjectOf['service'] | undefined)?.Private.RevisionID;
+  }
+
   #note(event: StoreEvent): void {
     const { kind, op, object, previous } = event;
     this.events.push(event);
@@ -185,6 +189,11 @@ export class Transaction {
       if (!previous || (change.whileServes !== undefined && !this.#serves(change.whileServes))) {
         return undefined;
       }
+      if (
+        change.whileRevision &&
+        change.whileRevision !== this.#revisionOfService(previous as ObjectOf['task'])
+      )
+        return undefined;
       const fields =
         change.kind === 'task'
           ? monotonicTaskFields(previous as ObjectOf['task'], change.fields)

@@ -1,14 +1,18 @@
 /** /nodes */
+
 import { type Request, Router } from 'express';
 import { swarmError } from '../../../proto/api/http-errors.ts';
+import type { NewId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import { daemonVersionLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
 import type { ClusterNode, NodeAvailability, NodeRole, NodeSpec } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { stackOfVolume } from '../../model/access/ownership.ts';
 import type { Change } from '../../model/change.ts';
 import { requireManagerRelease } from '../../model/feature-version.ts';
 import type { View } from '../../model/view.ts';
+import { newVolume, unrecordedOnlyOn } from '../../model/volumes/records.ts';
 import type { ApiHost } from '../api-host.ts';
 import { actionPlan, requireShownPlan } from '../http/action-plans.ts';
 import {
@@ -21,7 +25,7 @@ import {
 } from '../http/filters.ts';
 import { lookupNode } from '../http/lookup.ts';
 import { nodeResponse } from '../http/object-responses.ts';
-import { commit, looseFlag, managedCluster, pathOf, specBody, versionOf } from '../http/request.ts';
+import { commit, idMaker, looseFlag, managedCluster, pathOf, specBody, versionOf } from '../http/request.ts';
 import { streamList } from '../http/response-stream.ts';
 import { readNodeSpec } from '../validation/cluster-schema.ts';
 import { nodeRemoval } from '../validation/removal-intents.ts';
@@ -60,14 +64,18 @@ export function nodeRoutes(host: ApiHost): Router {
   routes.post('/nodes/:id/remove/plan', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const node = lookupNode(cluster, pathOf(request, 'id'));
-    const check = () => removal(cluster.store, node, looseFlag(request, 'force'), host.clock.now());
+    const check = () =>
+      removal(cluster.store, node, looseFlag(request, 'force'), host.clock.now(), idMaker(host));
     response.json(actionPlan(nodeRemoval(cluster.store, node), check));
   });
   routes.delete('/nodes/:id', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const node = lookupNode(cluster, pathOf(request, 'id'));
     requireShownPlan(request, () => nodeRemoval(cluster.store, node));
-    await commit(cluster, removal(cluster.store, node, looseFlag(request, 'force'), host.clock.now()));
+    await commit(
+      cluster,
+      removal(cluster.store, node, looseFlag(request, 'force'), host.clock.now(), idMaker(host)),
+    );
     response.status(200).end();
   });
   return routes;
@@ -180,7 +188,7 @@ function hasVote({ ManagerStatus }: ClusterNode): boolean {
 }
 
 /** Removes the node and marks its tasks as orphaned in one log entry, so that no task refers to a missing node. */
-export function removal(view: View, node: ClusterNode, force: boolean, now: number): Change[] {
+export function removal(view: View, node: ClusterNode, force: boolean, now: number, newId: NewId): Change[] {
   if (node.Spec.Role === 'manager' && node.ManagerStatus) {
     throw swarmError(
       'failed-precondition',
@@ -199,5 +207,12 @@ export function removal(view: View, node: ClusterNode, force: boolean, now: numb
       const Status = { ...task.Status, Timestamp, State: 'orphaned' as const, Message };
       return { op: 'merge', kind: 'task', id: task.ID, fields: { Status } };
     });
-  return [...orphaned, { op: 'remove', kind: 'node', id: node.ID }];
+  const records = unrecordedOnlyOn(view, node).map(
+    (name): Change => ({
+      op: 'create',
+      kind: 'volume',
+      object: newVolume(newId(), name, stackOfVolume(view, name), node),
+    }),
+  );
+  return [...orphaned, ...records, { op: 'remove', kind: 'node', id: node.ID }];
 }

@@ -1,4 +1,5 @@
 /** Describes what the removal of a node, network, secret, config or user does. */
+
 import type { User } from '../../../proto/objects/access.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Config, Network, Secret } from '../../../proto/objects/objects.ts';
@@ -6,6 +7,7 @@ import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { type DataKind, earlierRemovals } from '../../model/services/config-secret-versions.ts';
 import type { View } from '../../model/view.ts';
+import { unrecordedOnlyOn } from '../../model/volumes/records.ts';
 import { about, type Intent } from '../http/action-plans.ts';
 
 export function nodeRemoval(view: View, node: ClusterNode): Intent {
@@ -17,7 +19,8 @@ export function nodeRemoval(view: View, node: ClusterNode): Intent {
   const records = view
     .find('volume', 'node', node.ID)
     .filter(({ IsReserved }) => !IsReserved)
-    .map(({ Spec }) => Spec.Name);
+    .map(({ Spec }) => Spec.Name)
+    .concat(unrecordedOnlyOn(view, node));
   const effects = [
     `Node ${name} (${node.Status.State}) is removed with its labels. To come back, it has to join again.`,
     ...about(

@@ -1,8 +1,15 @@
 /** Makes the records of volumes. Pure. */
+
 import type { NodeId, VolumeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import { type ClusterNode, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
+import { operationOfStaging, timeOfOldCopy } from '../../../proto/volumes/copy-names.ts';
 import { newMeta } from '../change.ts';
+import { canStore } from '../feature-version.ts';
+import type { View } from '../view.ts';
+import { volumeNamed } from './claims.ts';
+import { mayHoldData, nodesWithData } from './copies.ts';
+import { boundUsersOf, usersOf } from './users.ts';
 
 /** `node` need not be in the cluster yet: the first one that joins with its name and the volume becomes the owner. */
 export function newVolume(
@@ -26,4 +33,23 @@ export function newVolume(
  */
 export function nextGeneration({ Seen: _, IsReserved: __, ...volume }: Volume, node: ClusterNode): Volume {
   return { ...volume, NodeID: node.ID, Hostname: nodeName(node), Generation: volume.Generation + 1 };
+}
+
+/**
+ * The names without a record whose data only `node` has. Its report is removed with the node, so they need a record
+ * then. Volumes that a service uses on any node are left out, because a record would make its tasks wait.
+ */
+export function unrecordedOnlyOn(view: View, node: ClusterNode): string[] {
+  if (!canStore(view, 'volume')) return [];
+  return (node.Volumes ?? [])
+    .filter((copy) => mayHoldData(copy) && !copy.IsExternal)
+    .map(({ Name }) => Name)
+    .filter(
+      (name) =>
+        !volumeNamed(view, name) &&
+        operationOfStaging(name) === undefined &&
+        timeOfOldCopy(name) === undefined &&
+        nodesWithData(view, name).length === 1 &&
+        boundUsersOf(view, name).length === usersOf(view, name).length,
+    );
 }

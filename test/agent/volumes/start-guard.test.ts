@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import type { WireTask } from '../../../agent/message-conversion.ts';
 import { asId, type VolumeId } from '../../../proto/objects/ids.ts';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
+import { delay } from '../../../proto/runtime/runtime.ts';
 import { type TaskVolume, taskVolumesLabel } from '../../../proto/volumes/task-volumes.ts';
 import { startNode, type TestNode, wireTask } from '../node.ts';
 
@@ -141,6 +142,15 @@ describe('agent: the check of a task’s volumes', () => {
     await node.engine.volumes.writeMarker('data', marker(0));
     await run(node, task('t2', { slot: '2' }));
     assert.equal(markerOn(node), undefined);
+  });
+
+  it('says what a task waits for while a slow engine makes the first start on its volume', async () => {
+    const node = await startNode({ startMs: [7_000, 7_000] });
+    for (const slot of ['1', '2']) node.managers.assign(task(`t${slot}`, { record: {}, slot }));
+    await node.untilState('t2', 'STARTING');
+    await node.clock.runFor(delay(node.clock, 1_500), 2_000);
+    for (const taskId of ['t1', 't2'])
+      assert.equal(node.managers.last(taskId)?.message, 'waiting for the engine to start its container');
   });
 
   it('checks only that the volume exists where it can’t see the engine’s directories', async () => {

@@ -3,11 +3,13 @@
 import assert from 'node:assert/strict';
 import { stackObjectChecks } from '../../../manager/api/validation/stack-object-checks.ts';
 import { reasonOf } from '../../../manager/model/task-reason.ts';
+import { volumesWithProblems } from '../../../manager/model/volume-descriptions.ts';
 import { liveTasksOf } from '../../../manager/model/volumes/users.ts';
 import { planImport } from '../../../manager/stack/cluster-import.ts';
 import { volumeOwnership } from '../../../manager/volumes/ownership.ts';
-import type { NewId } from '../../../proto/objects/ids.ts';
+import type { NewId, VolumeId } from '../../../proto/objects/ids.ts';
 import { type Mount, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
+import { oldCopyName, stagingName } from '../../../proto/volumes/copy-names.ts';
 import { makeNode, makeSpec } from '../orchestrator/world/objects.ts';
 import { mount, VolumeWorld } from './volume-world.ts';
 
@@ -170,6 +172,64 @@ describe('manager/volumes/ownership', () => {
       world.setFeatureVersion(2).run();
       assert.deepEqual([world.running('db'), world.volume('data')?.NodeID], [running, 'n1']);
     });
+
+    it('is recorded when the only node that has it is removed, and waits for that machine', () => {
+      world
+        .has('n1', { Name: 'data' })
+        .removeNode('n1')
+        .add('db', [mount('data')])
+        .runFor(10_000);
+      assert.match(world.wait('db'), /volume data is on node n1, which is not in the cluster/);
+      world.setNode('n3', { Description: { Hostname: 'n1' } }).has('n3', { Name: 'data' });
+      assert.deepEqual(world.run().nodes('db'), ['n3']);
+    });
+
+    it('is a problem after the removal of its node only when a service mounts it', () => {
+      const names = () => volumesWithProblems(world.store).map(({ name }) => name);
+      world.has('n1', { Name: 'data' }).removeNode('n1').run();
+      assert.deepEqual(names(), []);
+      world.add('db', [mount('data')]).run();
+      assert.deepEqual(names(), ['data']);
+    });
+
+    it('is not recorded for a removed node when no task would have to wait for that copy', () => {
+      const unused = { ID: world.newId<VolumeId>(), Generation: 0 };
+      const names = [
+        'uploads',
+        'twice',
+        oldCopyName('old', world.now),
+        stagingName('a'.repeat(25), unused.ID),
+      ];
+      const copies = names.map((Name) => ({ Name }));
+      world
+        .add('web', [mount('uploads')], replicas(2))
+        .run()
+        .has('n2', { Name: 'twice' });
+      world.has('n1', ...copies, { Name: 'nfs', IsExternal: true }, { Name: 'new', Marker: unused });
+      assert.deepEqual(world.removeNode('n1').store.list('volume'), []);
+    });
+
+    it('lets its node be removed before all managers are upgraded', () => {
+      world = new VolumeWorld(1).has('n1', { Name: 'data' }).removeNode('n1');
+      assert.equal(world.store.list('node').length, 2);
+    });
+
+    for (const [what, before] of [
+      ['loses shoal.volume.sticky=false', sticky(false)],
+      ['is scaled to one replica', replicas(2)],
+    ] as const) {
+      it(`is not left by a task that is being assigned while its service ${what}`, () => {
+        world
+          .has('n3', { Name: 'data' })
+          .load('n3')
+          .add('db', [mount('data')], before)
+          .settle();
+        const assignments = world.assignments();
+        world.updateService('db', (spec) => ({ ...spec, Labels: {}, ...replicas(1) }));
+        world.apply(assignments);
+        assert.deepEqual(world.run().nodes('db'), ['n3']);
+      });
+    }
 
     it('is not taken to be where a task has only read it', () => {
       const on = (node: string) => ({

@@ -1,5 +1,7 @@
 /** The orchestrator's small cluster with the real scheduler, and nodes that report volumes. */
 
+import { removal } from '../../../manager/api/routes/nodes.ts';
+import type { Change } from '../../../manager/model/change.ts';
 import { volumeNamed } from '../../../manager/model/volumes/claims.ts';
 import { newVolume, nextGeneration } from '../../../manager/model/volumes/records.ts';
 import { NodeTable } from '../../../manager/scheduler/node-table.ts';
@@ -28,9 +30,14 @@ export class VolumeWorld extends World {
     return this;
   }
 
-  override schedule(): this {
+  /** What the scheduler would propose now. */
+  assignments(): Change[] {
     const pending = this.store.find('task', 'state', 'pending');
-    this.apply(schedule(this.store, pending, NodeTable.build(this.store), this.now, this.newId as NewId));
+    return schedule(this.store, pending, NodeTable.build(this.store), this.now, this.newId as NewId);
+  }
+
+  override schedule(): this {
+    this.apply(this.assignments());
     return this;
   }
 
@@ -81,7 +88,8 @@ export class VolumeWorld extends World {
   }
 
   removeNode(id: string): this {
-    this.apply([{ op: 'remove', kind: 'node', id: id as NodeId }]);
+    const node = this.store.get('node', id as NodeId)!;
+    this.apply(removal(this.store, node, true, this.now, this.newId as NewId));
     return this;
   }
 

@@ -1,6 +1,7 @@
 /** What the parts of a simulated cluster use of the whole. */
 import type { Manager } from '../../../manager/manager.ts';
 import type { VirtualClock } from '../effects/clock.ts';
+import type { SeededRandom } from '../effects/random.ts';
 import type { Trace } from '../effects/trace.ts';
 import type { Invariants } from '../invariants/invariants.ts';
 import type { Scope } from '../scope.ts';
@@ -11,6 +12,7 @@ export interface ClusterView {
   readonly seed: number;
   readonly scope: Scope;
   readonly clock: VirtualClock;
+  readonly random: SeededRandom;
   readonly trace: Trace;
   readonly invariants: Invariants;
   readonly machines: readonly Machine[];

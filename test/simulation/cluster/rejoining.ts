@@ -6,6 +6,7 @@
 import { nodeIdLabel } from '../../../agent/engine/container-spec.ts';
 import { removal } from '../../../manager/api/routes/nodes.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
+import { newId } from '../../../proto/objects/ids.ts';
 import type { Cluster, NodeRole } from '../../../proto/objects/objects.ts';
 import type { NodeIdentity } from '../../../proto/rpc/grpc.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
@@ -118,7 +119,11 @@ export class Rejoining {
             const known = manager.store.get('node', id);
             if (known === undefined) return;
             if (known.Spec.Role === 'worker') {
-              await manager.propose(removal(manager.store, known, true, this.#cluster.clock.now()));
+              await manager.propose(
+                removal(manager.store, known, true, this.#cluster.clock.now(), () =>
+                  newId(this.#cluster.random),
+                ),
+              );
               return;
             }
             // The node had been promoted again a moment before. It has to be demoted first.

@@ -4,7 +4,7 @@
  * and all can be repaired at once.
  */
 import { removal, replacement } from '../../../manager/api/routes/nodes.ts';
-import { asId, type NodeId } from '../../../proto/objects/ids.ts';
+import { asId, type NodeId, newId } from '../../../proto/objects/ids.ts';
 import type { ClusterNode } from '../../../proto/objects/objects.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { SimulatedCluster } from '../cluster/cluster.ts';
@@ -377,7 +377,9 @@ export class Faults {
       const node = manager.store.get('node', machine.nodeId);
       if (node === undefined || node.Spec.Role === 'manager' || node.ManagerStatus) return;
       this.#note(machine, 'its node is removed');
-      await manager.propose(removal(manager.store, node, true, this.#cluster.clock.now()));
+      await manager.propose(
+        removal(manager.store, node, true, this.#cluster.clock.now(), () => newId(this.#cluster.random)),
+      );
     });
   }
 
