@@ -106,7 +106,9 @@ function iterationResponse(iteration: Version): Partial<Version> {
 function specResponse(spec: ServiceSpec): ServiceSpec {
   const { Networks, ...template } = templateResponse(spec.TaskTemplate);
   const isNamedOutside = spec.Networks !== undefined || Networks === undefined;
-  return { ...spec, TaskTemplate: isNamedOutside ? template : { ...template, Networks } };
+  // The docker CLI always sends an EndpointSpec, and Traefik ignores the virtual addresses of a service without one.
+  const EndpointSpec = { Mode: 'vip', ...spec.EndpointSpec } as const;
+  return { ...spec, EndpointSpec, TaskTemplate: isNamedOutside ? template : { ...template, Networks } };
 }
 
 function templateResponse(template: TaskSpec): TaskSpec {
@@ -143,7 +145,6 @@ export function withDefaults(service: Service): Service {
       TaskTemplate,
       UpdateConfig: { ...updates, ...Spec.UpdateConfig },
       RollbackConfig: { ...updates, ...Spec.RollbackConfig },
-      EndpointSpec: { Mode: 'vip', ...Spec.EndpointSpec },
     },
   };
 }

@@ -59,6 +59,7 @@ describe('api: services', () => {
         Runtime: 'container',
       },
       Mode: { Replicated: { Replicas: 2 } },
+      EndpointSpec: { Mode: 'vip' },
     });
     assert.equal(service.Private, undefined);
     const revisions = api.host.store.find('revision', 'service', id);
