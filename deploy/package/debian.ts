@@ -176,6 +176,7 @@ shoal: unstripped-binary-or-object [usr/lib/shoal/bin/node]
 shoal: hardening-no-pie [usr/lib/shoal/bin/node]
 `;
 
+/** HAProxy is only suggested, because its package starts a process that a cluster without routes has no use for. */
 function control({ version }: Manifest, architecture: Architecture, sizeKiB: number): string {
   return `Package: shoal
 Version: ${version}
@@ -186,7 +187,7 @@ Section: admin
 Priority: optional
 Depends: libc6 (>= 2.28), libstdc++6, nftables, iptables, iproute2, conntrack, kmod
 Recommends: docker.io | docker-ce, wireguard-tools, rsync, restic
-Suggests: docker-compose-plugin | docker-compose-v2 | docker-compose (>= 2)
+Suggests: haproxy (>= 2.6), docker-compose-plugin | docker-compose-v2 | docker-compose (>= 2)
 Description: Docker Swarm compatible cluster scheduler with fast failover
  Shoal runs compose files and services on a cluster of Docker hosts. It has
  the commands, flags and API of Docker Swarm mode, replaces the tasks of a
