@@ -10,6 +10,7 @@ import type { Engine } from './engine/engine.ts';
 import type { KernelRules } from './network/capability-probe.ts';
 import type { DataPlaneOptions } from './network/data-plane.ts';
 import type { Kernel } from './network/kernel/kernel.ts';
+import type { HaproxyOptions } from './routes/host-checks.ts';
 import type { TaskFiles } from './tasks/secret-files.ts';
 import type { TaskStore } from './tasks/task-store.ts';
 
@@ -68,6 +69,8 @@ export interface AgentOptions {
     readonly limits?: string | undefined;
     /** Which optional kernel features rules may use. */
     readonly rules?: KernelRules;
+    /** Absent: this node serves no routes. */
+    readonly haproxy?: HaproxyOptions;
   };
   /** For tasks that mount the engine's socket; absent: they get that one. */
   readonly dockerSocket?: Pick<DockerSocketOptions, 'program' | 'enginePath'> | undefined;

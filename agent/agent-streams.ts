@@ -16,10 +16,11 @@ export interface StreamContext
     VolumeStreamOptions {
   /** Undefined where the node has neither a data plane nor a proxy. */
   readonly endpoints: EndpointsListener | undefined;
+  readonly routes: AgentStream | undefined;
 }
 
 export function agentStreams(context: StreamContext): AgentStream[] {
-  const { engine, clock, identity, endpoints } = context;
+  const { engine, clock, identity, endpoints, routes } = context;
   return [
     logStream(context),
     execRequestStream({ ...context, execs: engine.execs, dial: openGrpcExecStream(identity) }),
@@ -27,5 +28,6 @@ export function agentStreams(context: StreamContext): AgentStream[] {
     new UsageMeter({ ...context, meter: engine.meter, scrape: httpScrape(clock) }).stream,
     new VolumeStream(context).stream,
     ...(endpoints ? [endpointsStream(endpoints, context)] : []),
+    ...(routes ? [routes] : []),
   ];
 }

@@ -6,6 +6,7 @@
  */
 
 import { join } from 'node:path';
+import type { RouteFigures } from '../proto/routes/figures.ts';
 import { messageOf, ShoalError } from '../proto/runtime/errors.ts';
 import { within } from '../proto/runtime/runtime.ts';
 import type { AgentOptions } from './agent-options.ts';
@@ -22,6 +23,7 @@ import { NodeDescriber } from './node-describer.ts';
 import { createNodeNetwork } from './node-network.ts';
 import type { AgentStream } from './reconnecting-stream.ts';
 import { Remotes } from './remotes.ts';
+import type { RouteServer } from './routes/route-server.ts';
 import { Session, type SessionState } from './session.ts';
 import { announceEnd, announceLeave, type OrderlyEnd } from './shutdown-announcement.ts';
 import { StatusReporter } from './status-reporter.ts';
@@ -47,6 +49,7 @@ export class Agent {
   readonly #clusterImages: ClusterImages | undefined;
   readonly #dataPlane: DataPlane | ProxyDataPlane | undefined;
   readonly #attachments: AttachmentRequests | undefined;
+  readonly #routes: RouteServer | undefined;
   readonly #listeners = new Set<(message: WireSessionMessage) => void>();
   readonly #engineListeners: ((event: EngineEvent) => void)[] = [];
   #removeIdentityListener: () => void = () => {};
@@ -88,6 +91,7 @@ export class Agent {
     const network = createNodeNetwork(options, { networks: worker.networks, remotes: this.#remotes, nodeId });
     this.#dataPlane = network.dataPlane;
     this.#attachments = network.attachments;
+    this.#routes = network.routes;
     this.#streams = agentStreams({
       ...options,
       nodeId,
@@ -96,6 +100,7 @@ export class Agent {
       onTasks: (listener) => worker.onTasks(listener),
       engineDirectories: () => describer.engine?.directories,
       endpoints: network.dataPlane,
+      routes: network.routes?.stream,
       volumes,
       onEngineEvent: (listener) => this.#engineListeners.push(listener),
     });
@@ -136,7 +141,10 @@ export class Agent {
     if (!this.#isRunning) return;
     await this.#describer.awaitListing(this.#worker.start(tasks, lastContact));
     if (!this.#isRunning) return;
-    this.#removeIdentityListener = this.#options.identity.onChange(() => this.#session.reopen());
+    this.#removeIdentityListener = this.#options.identity.onChange(() => {
+      this.#routes?.onNewIdentity();
+      this.#session.reopen();
+    });
     this.#session.start();
     // The description is sent only at the start of a session.
     this.#describer.watch(() => this.#session.reopen());
@@ -161,7 +169,7 @@ export class Agent {
     this.#clusterImages?.stop();
     this.#dockerSocket?.stop();
     this.#attachments?.stop();
-    await this.#dataPlane?.stop();
+    await Promise.all([this.#dataPlane?.stop(), this.#routes?.stop()]);
     await this.#taskStore.flush();
   }
 
@@ -173,12 +181,12 @@ export class Agent {
   async leave(isAnnounced = false): Promise<string[]> {
     if (isAnnounced) await announceLeave(this.#session, this.#options.clock, this.#options.log);
     this.#session.stop();
+    const leftovers = (await this.#routes?.leave()) ?? [];
     const left = await within(
       this.#options.clock,
       leaveTimeoutMs,
       this.#worker.leave().then(() => true),
     );
-    const leftovers: string[] = [];
     if (left !== true)
       leftovers.push('containers of this node could not be removed: the engine does not answer');
     leftovers.push(...((await this.#dataPlane?.leave()) ?? []));
@@ -200,6 +208,11 @@ export class Agent {
   /** What the data plane shows of itself; undefined where there is none. */
   get dataPlane(): Pick<DataPlane, 'figures' | 'kernelFigures' | 'ingressNetworkId'> | undefined {
     return this.#dataPlane;
+  }
+
+  /** Asks HAProxy for its counters; none where it does not run. */
+  async routeFigures(): Promise<RouteFigures[]> {
+    return (await this.#routes?.figures()) ?? [];
   }
 
   /** The managers and their addresses, from their last list. */

@@ -13,6 +13,7 @@ import { TaskResolvers } from './network/dns/task-resolvers.ts';
 import { ContainerNamespaces } from './network/kernel/container-namespaces.ts';
 import { ProxyDataPlane } from './network/proxy-data-plane.ts';
 import type { Remotes } from './remotes.ts';
+import { RouteServer } from './routes/route-server.ts';
 
 /** How long stopping waits for an engine that does not answer. */
 const stopTimeoutMs = 2_000;
@@ -20,7 +21,11 @@ const stopTimeoutMs = 2_000;
 export function createNodeNetwork(
   options: AgentOptions,
   { networks, remotes, nodeId }: { networks: TaskNetworks; remotes: Remotes; nodeId: () => string },
-): { dataPlane?: DataPlane | ProxyDataPlane; attachments?: AttachmentRequests } {
+): {
+  dataPlane?: DataPlane | ProxyDataPlane;
+  attachments?: AttachmentRequests;
+  routes?: RouteServer | undefined;
+} {
   const { dataPlane, proxy, clock, random, log, dataDir, runDir, engine, onProgrammed } = options;
   const folder = join(dataDir, 'agent');
   if (dataPlane === undefined) {
@@ -45,14 +50,17 @@ export function createNodeNetwork(
           ...{ program, clock, log, folder: runDir, version: packageVersion() },
           onLost: () => plane.onNamesLost(),
         });
+  const { haproxy } = dataPlane;
+  const nodeKey = () => options.identity.current()?.identity.keyPem ?? '';
+  const routes = haproxy && new RouteServer({ haproxy, dataDir, runDir, nodeKey, clock, random, log });
   const plane: DataPlane = new DataPlane({
     ...dataPlane,
-    ...{ networks, clock, log, folder, nodeId, attachments, onProgrammed, dns },
+    ...{ networks, clock, log, folder, nodeId, attachments, onProgrammed, dns, routes },
     managers: () => remotes.list().map(({ address }) => address),
     hasContainers: async (desired) =>
       (await within(clock, stopTimeoutMs, holdsContainers(desired, addressesInUse))) ?? true,
   });
   const namespaces = new ContainerNamespaces(dataPlane.kernel, log);
   networks.useDataPlane(plane, new TaskResolvers(dns, new HostResolver(clock), namespaces), namespaces);
-  return { dataPlane: plane, attachments };
+  return { dataPlane: plane, attachments, routes };
 }

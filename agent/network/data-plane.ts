@@ -83,6 +83,14 @@ export interface DataPlaneOptions {
   readonly hasContainers?: (desired: DesiredDataPlane) => Promise<boolean>;
   /** The requests for containers that are no tasks, and the managers' responses. */
   readonly attachments?: Pick<AttachmentRequests, 'requests' | 'answered'>;
+  /** What serves routes from the same state. */
+  readonly routes?:
+    | {
+        restore(desired: DesiredDataPlane): Promise<void>;
+        follow(desired: DesiredDataPlane): void;
+        drained(): Promise<unknown> | undefined;
+      }
+    | undefined;
 }
 
 export class DataPlane {
@@ -128,6 +136,7 @@ export class DataPlane {
     this.#updates = new RuleUpdates(options, this.#rules, {
       desired: () => this.#desired,
       dnsUpdated: () => this.#dnsUpdated,
+      routesDrained: () => options.routes?.drained(),
       onProgrammed: (revision) => {
         this.#latency.programmed(revision);
         this.#report();
@@ -164,6 +173,7 @@ export class DataPlane {
     // first reconciliation reports addresses that can't be opened yet.
     await Promise.all([this.#dns.listen(this.#desired), openFirewall(this.#options.kernel, this.#desired)]);
     this.#schedule(0);
+    await this.#options.routes?.restore(this.#desired);
   }
 
   /**
@@ -229,6 +239,7 @@ export class DataPlane {
       haveNetworksChanged && hasRefusals ? undefined : update,
     );
     this.#updates.change();
+    this.#options.routes?.follow(this.#desired);
     this.#schedule(gatherMs);
   }
 

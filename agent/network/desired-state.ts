@@ -84,6 +84,8 @@ export interface Endpoint {
   readonly isDraining: boolean;
   /** Its share of new connections relative to the service's other endpoints; absent: 1. */
   readonly weight?: number;
+  /** By HOST[/PATH], the port of a route where it differs from the service's label. */
+  readonly routePorts?: Readonly<Record<string, number>>;
   /**
    * Where its published TCP ports are reached without a network of the cluster, by target port; absent:
    * nowhere.
@@ -241,6 +243,7 @@ function endpointOf(wire: OverlayEndpoint): Endpoint {
     addresses: Object.fromEntries(addresses) as Record<string, readonly string[]>,
     isDraining: wire.is_draining === true,
     ...(wire.weight ? { weight: wire.weight } : {}),
+    ...(Object.keys(wire.route_ports ?? {}).length > 0 ? { routePorts: wire.route_ports! } : {}),
     ...(wire.host_address ? { host: { address: wire.host_address, ports: wire.host_ports ?? {} } } : {}),
   };
 }

@@ -15,6 +15,8 @@ type Options = { readonly kernel: Kernel; readonly clock: Clock; readonly log: L
 interface Owner {
   desired(): DesiredDataPlane;
   dnsUpdated(): Promise<void>;
+  /** Resolves when routes send no more requests to draining endpoints; undefined when there is nothing to wait for. */
+  routesDrained?(): Promise<unknown> | undefined;
   onProgrammed(revision: string): void;
   onFailure(): void;
 }
@@ -36,6 +38,7 @@ export class RuleUpdates {
   /** The revision whose rules are programmed. */
   revision = '';
   #confirmed: Promise<void> = Promise.resolve();
+  readonly #turns = { last: 0, announced: 0 };
   #portTimer: Timer | undefined;
   #isStopped = false;
 
@@ -86,11 +89,24 @@ export class RuleUpdates {
         ),
       );
       await Promise.all([forgotten, this.#owner.dnsUpdated(), this.#rules.settled()]);
-      this.revision = desired.revision;
-      this.#owner.onProgrammed(desired.revision);
+      this.#announce(desired.revision);
       this.#watchPorts();
     });
     return this.#confirmed;
+  }
+
+  /** Only the confirmation waits for routes, so that HAProxy never delays a reconciliation. */
+  #announce(revision: string): void {
+    const turn = ++this.#turns.last;
+    const announce = (): void => {
+      if (turn < this.#turns.announced) return;
+      this.#turns.announced = turn;
+      this.revision = revision;
+      this.#owner.onProgrammed(revision);
+    };
+    const drained = this.#owner.routesDrained?.();
+    if (drained === undefined) announce();
+    else void drained.then(announce);
   }
 
   /** Takes a port soon after another program releases it, or the host gets its address. */

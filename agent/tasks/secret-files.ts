@@ -198,7 +198,7 @@ export class TmpfsTaskFiles implements TaskFiles {
 
   async write(taskId: string, files: readonly PlannedFile[]): Promise<readonly FileMount[]> {
     if (files.length === 0) return [];
-    this.#ready ??= this.#prepare().catch((error: unknown) => {
+    this.#ready ??= keepInMemory(this.#folder).catch((error: unknown) => {
       this.#ready = undefined;
       throw error;
     });
@@ -248,31 +248,34 @@ export class TmpfsTaskFiles implements TaskFiles {
 
   async clear(): Promise<void> {
     for (const taskId of await this.list()) await this.remove(taskId);
-    const mounts = await readFile('/proc/self/mounts', 'utf8').catch(() => '');
-    if (mounts.includes(`${tmpfsName} ${this.#folder} `)) await run('umount', [this.#folder]);
-    await rm(this.#folder, { recursive: true, force: true });
+    await removeFromMemory(this.#folder);
     this.#ready = undefined;
   }
+}
 
-  async #prepare(): Promise<void> {
-    await mkdir(this.#folder, { recursive: true, mode: 0o700 });
-    if (await isInMemory(this.#folder)) return;
-    try {
-      await run('mount', ['-t', 'tmpfs', '-o', 'mode=0700,nosuid,nodev', tmpfsName, this.#folder]);
-    } catch (error) {
-      throw new ShoalError(
-        'failed-precondition',
-        `secrets are kept in memory only, and ${this.#folder} is on a disk and no tmpfs can be mounted there ` +
-          `(${messageOf(error).split('\n')[0]}): run the daemon as root, or put its run directory on a tmpfs such as /run`,
-      );
-    }
-    if (!(await isInMemory(this.#folder))) {
-      throw new ShoalError(
-        'failed-precondition',
-        `${this.#folder} is on a disk although a tmpfs was mounted there`,
-      );
-    }
+/** Creates a directory that only its owner can read, and mounts a tmpfs there unless it is in memory already. */
+export async function keepInMemory(folder: string): Promise<void> {
+  await mkdir(folder, { recursive: true, mode: 0o700 });
+  if (await isInMemory(folder)) return;
+  try {
+    await run('mount', ['-t', 'tmpfs', '-o', 'mode=0700,nosuid,nodev', tmpfsName, folder]);
+  } catch (error) {
+    throw new ShoalError(
+      'failed-precondition',
+      `secrets are kept in memory only, and ${folder} is on a disk and no tmpfs can be mounted there ` +
+        `(${messageOf(error).split('\n')[0]}): run the daemon as root, or put its run directory on a tmpfs such as /run`,
+    );
   }
+  if (!(await isInMemory(folder))) {
+    throw new ShoalError('failed-precondition', `${folder} is on a disk although a tmpfs was mounted there`);
+  }
+}
+
+/** Undoes `keepInMemory`. */
+export async function removeFromMemory(folder: string): Promise<void> {
+  const mounts = await readFile('/proc/self/mounts', 'utf8').catch(() => '');
+  if (mounts.includes(`${tmpfsName} ${folder} `)) await run('umount', [folder]);
+  await rm(folder, { recursive: true, force: true });
 }
 
 async function isInMemory(folder: string): Promise<boolean> {

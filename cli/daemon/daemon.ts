@@ -9,6 +9,7 @@ import { mkdirSync, rmSync } from 'node:fs';
 import type { Agent } from '../../agent/agent.ts';
 import type { HeldIdentity } from '../../agent/identity/identity-options.ts';
 import { AgentIdentity } from '../../agent/identity/node-identity.ts';
+import { endHaproxy } from '../../agent/routes/haproxy-process.ts';
 import { storeFirstManagers } from '../../agent/tasks/task-store.ts';
 import type {
   ApiHost,
@@ -370,6 +371,7 @@ export class Daemon implements ApiHost {
     this.#addresses.clear();
     // When the agent did not run, its containers remain: the stored id lets the next start remove them.
     if (wasMember) forgetNodeId(runDir);
+    else await endHaproxy(runDir, this.clock);
     return kept;
   }
 

@@ -1,10 +1,12 @@
 /** Which networks between hosts this host's kernel supports: tested once, when the daemon starts. */
 
+import { isAbsolute, join } from 'node:path';
 import type { AgentOptions } from '../../agent/agent.ts';
 import type { NetworkLack } from '../../agent/network/capability-probe.ts';
 import { probeDataPlane } from '../../agent/network/capability-probe.ts';
 import { Kernel } from '../../agent/network/kernel/kernel.ts';
 import { probeEncryption } from '../../agent/network/overlay/wireguard-keys.ts';
+import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
 import type { Log } from '../../proto/runtime/runtime.ts';
 import { parseDuration } from '../flags/value-parsers.ts';
 import { UsageError } from '../usage-error.ts';
@@ -47,7 +49,7 @@ export async function probeHostNetwork(flags: Flags, log: Log): Promise<HostNetw
   if (limits !== undefined) log.warn({ reason: limits }, 'this node’s networks between hosts have limits');
   const encryption = await probeEncryption(kernel);
   const cause = limits === undefined ? undefined : rules.lacksBridgeFilter ? 'br_netfilter' : 'ct-timeouts';
-  const plane = { kernel, limits, rules, namesProgram };
+  const plane = { kernel, limits, rules, namesProgram, haproxy: haproxyOptions() };
   if ('kind' in encryption) {
     const dataPlane = { ...plane, encryption: { kind: encryption.kind, rotateEveryMs } };
     return { dataPlane, networkCauses: { dataPlane: cause } };
@@ -55,6 +57,12 @@ export async function probeHostNetwork(flags: Flags, log: Log): Promise<HostNetw
   log.info({ reason: encryption.reason }, 'this node cannot use encrypted networks');
   const dataPlane = { ...plane, encryption: undefined, encryptionMissing: encryption.reason };
   return { dataPlane, networkCauses: { dataPlane: cause, encryption: encryption.cause } };
+}
+
+function haproxyOptions() {
+  const folders = [...(process.env.PATH ?? '').split(':').filter(isAbsolute), '/usr/sbin'];
+  const programs = folders.map((folder) => join(folder, 'haproxy'));
+  return { programs, httpPort, httpsPort, addresses: ['0.0.0.0', '::'] };
 }
 
 /** `hasProxy`: a proxy answers published ports. */

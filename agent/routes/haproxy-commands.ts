@@ -1,0 +1,108 @@
+/**
+ * The commands that change a running HAProxy. Pure. In: its listings of what it has, and what it is to have. Out: the
+ * commands for the difference, in an order in which no request fails.
+ */
+import { certificateLine, files, keyFile, serverSettings } from './haproxy-config.ts';
+import type { Backend } from './route-table.ts';
+import type { CertificateEntry } from './served-state.ts';
+
+export interface Command {
+  readonly text: string;
+  /** Matches the response on success; absent: it is empty. */
+  readonly success?: RegExp;
+}
+
+export interface ActualServer {
+  readonly weight: number;
+  readonly isEnabled: boolean;
+}
+
+/** By BACKEND/SERVER. */
+export type ActualServers = ReadonlyMap<string, ActualServer>;
+
+function rowsOf(listing: string): string[][] {
+  return listing
+    .split('\n')
+    .filter((line) => line !== '' && !line.startsWith('#'))
+    .map((line) => line.split(' '));
+}
+
+/** Reads `show servers state`. */
+export function parseServers(listing: string): ActualServers {
+  const servers = new Map<string, ActualServer>();
+  for (const [, backend, , server, , , adminState, weight] of rowsOf(listing)) {
+    if (server === undefined || backend === 'successor') continue;
+    servers.set(`${backend}/${server}`, { weight: Number(weight), isEnabled: adminState === '0' });
+  }
+  return servers;
+}
+
+/** Reads `show servers conn`: the BACKEND/SERVER of those with a request in progress. */
+export function parseBusyServers(listing: string): string[] {
+  return rowsOf(listing).flatMap(([server = '', , , , , , used]) => (Number(used) > 0 ? server : []));
+}
+
+/** Reads `show proc`. Old workers are sorted from the newest to the oldest. */
+export function parseProcesses(listing: string) {
+  const rows = [...listing.matchAll(/^(\d+)\s+(master|worker)\s+(\d+)/gm)].map((match) => ({
+    pid: Number(match[1]),
+    type: match[2],
+    reloads: Number(match[3]),
+  }));
+  const master = rows.find(({ type }) => type === 'master');
+  const workers = rows.filter(({ type }) => type === 'worker').sort((a, b) => a.reloads - b.reloads);
+  return master && { master: master.pid, reloads: master.reloads, workers: workers.map(({ pid }) => pid) };
+}
+
+/** `disabled`: the servers that get no more requests after the commands. */
+export function serverCommands(actual: ActualServers, backends: readonly Backend[]) {
+  const commands: Command[] = [];
+  const wanted = new Set<string>();
+  for (const { name, servers } of backends) {
+    for (const [server, weight] of servers) {
+      const id = `${name}/${server}`;
+      const found = actual.get(id);
+      wanted.add(id);
+      if (found === undefined)
+        commands.push({
+          text: `add server ${name}/${serverSettings(server, weight)}`,
+          success: /New server registered/,
+        });
+      else if (found.weight !== weight) commands.push({ text: `set weight ${id} ${weight}` });
+      if (!found?.isEnabled) commands.push({ text: `enable server ${id}` });
+    }
+  }
+  const disabled = [...actual].flatMap(([id, { isEnabled }]) => (isEnabled && !wanted.has(id) ? id : []));
+  return { commands: [...commands, ...disabled.map((id) => ({ text: `disable server ${id}` }))], disabled };
+}
+
+/** `listing`: the response to `show map`. */
+export function mapCommands(path: string, listing: string, wanted: ReadonlyMap<string, string>): Command[] {
+  const actual = new Map(rowsOf(listing).map(([, key = '', value]) => [key, value]));
+  const changed = [...wanted].filter(([key, value]) => actual.get(key) !== value);
+  return [
+    ...changed.map(([key, value]) => `${actual.has(key) ? 'set' : 'add'} map ${path} ${key} ${value}`),
+    ...[...actual.keys()].filter((key) => !wanted.has(key)).map((key) => `del map ${path} ${key}`),
+  ].map((text) => ({ text }));
+}
+
+/** `listing`: the response to `show ssl crt-list`. A host has both certificates for a moment, never none. */
+export function certificateCommands(folder: string, listing: string, wanted: readonly CertificateEntry[]) {
+  const list = `${folder}/${files.certificates}`;
+  const unwanted = new Set(rowsOf(listing).map(([file = '']) => file));
+  const additions = wanted.flatMap((entry): Command[] => {
+    const file = keyFile(folder, entry.name);
+    if (unwanted.delete(file)) return [];
+    return [
+      { text: `new ssl cert ${file}`, success: /New empty certificate store/ },
+      { text: `set ssl cert ${file} <<\n${entry.pem}`, success: /Transaction created/ },
+      { text: `commit ssl cert ${file}`, success: /Success!/ },
+      { text: `add ssl crt-list ${list} <<\n${certificateLine(folder, entry)}\n`, success: /Success!/ },
+    ];
+  });
+  const removals = [...unwanted].flatMap((file): Command[] => [
+    { text: `del ssl crt-list ${list} ${file}`, success: /deleted/ },
+    { text: `del ssl cert ${file}`, success: /deleted/ },
+  ]);
+  return { additions, removals };
+}

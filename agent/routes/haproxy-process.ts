@@ -1,0 +1,202 @@
+/**
+ * The adapter for HAProxy's processes, sockets and files. A master process runs as root and has no port; it starts an
+ * unprivileged worker for each configuration. Both keep running when shoald exits.
+ */
+import { mkdir, readFile, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { connected, startDetached } from '../../proto/runtime/detached-process.ts';
+import { replaceFile } from '../../proto/runtime/durable-file.ts';
+import { runProgram } from '../../proto/runtime/run-program.ts';
+import { type Clock, delay, within } from '../../proto/runtime/runtime.ts';
+import { keepInMemory, removeFromMemory } from '../tasks/secret-files.ts';
+import { type Command, parseProcesses } from './haproxy-commands.ts';
+import { files } from './haproxy-config.ts';
+import { CannotServe } from './host-checks.ts';
+
+const responseTimeoutMs = 4_000;
+const reloadTimeoutMs = 60_000;
+const pollMs = 20;
+/** HAProxy reads a command into one buffer of 16 kB. */
+const maxCommandLength = 15_000;
+/** A replaced worker runs until its last connection ends. Above this number the oldest is stopped. */
+const maxOldWorkers = 32;
+
+export interface Worker {
+  readonly pid: number;
+  /** See fingerprintOf. */
+  readonly fingerprint: string;
+}
+
+export function haproxyFolder(runDir: string): string {
+  return join(runDir, 'routes');
+}
+
+/** For a node that leaves its swarm while its agent does not run, as on a locked manager. */
+export function endHaproxy(runDir: string, clock: Clock): Promise<void> {
+  return new HaproxyProcess(haproxyFolder(runDir), clock).end(() => false);
+}
+
+export class HaproxyProcess {
+  readonly #folder: string;
+  readonly #clock: Clock;
+
+  constructor(folder: string, clock: Clock) {
+    this.#folder = folder;
+    this.#clock = clock;
+  }
+
+  /** The worker that accepts connections; undefined when HAProxy does not run. */
+  async worker(): Promise<Worker | undefined> {
+    const info = await this.ask('show info');
+    const [, pid] = /^Pid: (\d+)/m.exec(info) ?? [];
+    return pid ? { pid: Number(pid), fingerprint: /^description: (\w+)/m.exec(info)?.[1] ?? '' } : undefined;
+  }
+
+  /** The worker's response; empty when it does not run. Throws CannotServe when it does not respond. */
+  ask(command: string): Promise<string> {
+    return this.#exchange(files.workerSocket, command);
+  }
+
+  /** The response of the worker that the last reload replaced; empty when it has ended. */
+  async askPredecessor(command: string): Promise<string> {
+    const pid = (await this.#processes())?.workers[1];
+    return pid === undefined ? '' : this.#exchange(files.masterSocket, `@!${pid} ${command}`);
+  }
+
+  /** Whether all commands succeeded. It stops at the first that fails. */
+  async run(commands: readonly Command[]): Promise<boolean> {
+    for (const { text, success = /^\s*$/ } of commands) {
+      if (text.length > maxCommandLength || !success.test(await this.ask(text))) return false;
+    }
+    return true;
+  }
+
+  /** Writes the files, and resolves with HAProxy's errors about them; undefined when there are none. */
+  async check(program: string, contents: ReadonlyMap<string, string>): Promise<string | undefined> {
+    await keepInMemory(this.#folder);
+    for (const name of [files.keys, files.chroot]) await mkdir(this.#path(name), { recursive: true });
+    for (const [path, text] of contents) await replaceFile(path, text, { flush: false });
+    const command = [program, '-c', '-f', this.#path(files.config)];
+    const { status, stderr } = await runProgram(command, { clock: this.#clock });
+    if (status === 0) return undefined;
+    return stderr.replace(/^\[(NOTICE|WARNING)\].*\n?/gm, '') || `it exited with code ${status}`;
+  }
+
+  /** HAProxy needs the files of the keys only while it loads its configuration. */
+  removeKeyFiles(): Promise<void> {
+    return rm(this.#path(files.keys), { recursive: true, force: true });
+  }
+
+  async start(program: string): Promise<void> {
+    // A master whose worker has just died may still be there, with its old workers.
+    await this.#signalMaster('SIGTERM');
+    const master = `${this.#path(files.masterSocket)},mode,600`;
+    const command = [
+      program,
+      '-W',
+      '-f',
+      this.#path(files.config),
+      '-p',
+      this.#path(files.pid),
+      '-S',
+      master,
+    ];
+    await startDetached(
+      command,
+      this.#clock,
+      async () => (await this.#processes()) && this.worker(),
+      (reason) =>
+        new CannotServe(
+          `HAProxy ${reason}`,
+          `to see why, run on the node: ${program} -db -f ${this.#path(files.config)}`,
+        ),
+    );
+  }
+
+  /** Resolves once a new worker has the sockets and `old` passes its requests on. */
+  async reload(old: Worker): Promise<void> {
+    const before = await this.#processes();
+    await this.#exchange(files.masterSocket, 'reload', reloadTimeoutMs);
+    const untilMs = this.#clock.monotonicMs() + reloadTimeoutMs;
+    while (before !== undefined && this.#clock.monotonicMs() < untilMs && (await isRunning(before.master))) {
+      const now = await this.#processes(reloadTimeoutMs);
+      if (now !== undefined && now.reloads > before.reloads) {
+        if (now.workers[0] === old.pid) break;
+        if (!/^Stopping: 0/m.test(await this.#exchange(files.masterSocket, `@!${old.pid} show info`))) {
+          for (const pid of now.workers.slice(1 + maxOldWorkers)) signal(pid, 'SIGTERM');
+          return;
+        }
+      }
+      await delay(this.#clock, pollMs);
+    }
+    throw await this.#stuck('HAProxy did not load its new configuration');
+  }
+
+  /** Closes the ports, lets requests finish while `mayWait`, and removes all files. */
+  async end(mayWait: () => boolean): Promise<void> {
+    await this.ask(`add map ${this.#path(files.ending)} ending 1`).catch(() => {});
+    await this.#signalMaster('SIGUSR1', mayWait);
+    await this.#signalMaster('SIGTERM');
+    await removeFromMemory(this.#folder);
+  }
+
+  /** Waits for the master's end. Without `mayWait`, it kills all processes that take too long. */
+  async #signalMaster(name: NodeJS.Signals, mayWait?: () => boolean): Promise<void> {
+    const pid = await this.#masterPid();
+    if (pid === undefined) return;
+    signal(pid, name);
+    const untilMs = this.#clock.monotonicMs() + responseTimeoutMs;
+    while (mayWait?.() ?? this.#clock.monotonicMs() < untilMs) {
+      if (!(await isRunning(pid))) return;
+      await delay(this.#clock, pollMs);
+    }
+    if (mayWait === undefined) signal(-pid, 'SIGKILL');
+  }
+
+  /** The file may be older than the process that has its number now. */
+  async #masterPid(): Promise<number | undefined> {
+    const pid = Number(await readFile(this.#path(files.pid), 'utf8').catch(() => ''));
+    const commandLine = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
+    return commandLine.includes(this.#path(files.masterSocket)) ? pid : undefined;
+  }
+
+  async #processes(timeoutMs?: number) {
+    return parseProcesses(await this.#exchange(files.masterSocket, 'show proc', timeoutMs));
+  }
+
+  async #exchange(name: string, command: string, timeoutMs = responseTimeoutMs): Promise<string> {
+    const socket = await connected(this.#path(name));
+    if (socket === undefined) return '';
+    let response = '';
+    socket.setEncoding('utf8').on('data', (text: string) => (response += text));
+    const closed = new Promise<true>((resolve) => socket.once('close', () => resolve(true)));
+    socket.end(`${command}\n`);
+    if (await within(this.#clock, timeoutMs, closed)) return response;
+    socket.destroy();
+    throw await this.#stuck('HAProxy does not respond');
+  }
+
+  async #stuck(message: string): Promise<CannotServe> {
+    const group = (await this.#masterPid()) ?? 'PID';
+    return new CannotServe(
+      message,
+      `stop it on the node, and shoald starts it again: kill -KILL -- -${group}`,
+    );
+  }
+
+  #path(name: string): string {
+    return join(this.#folder, name);
+  }
+}
+
+async function isRunning(pid: number): Promise<boolean> {
+  return /^State:\s+[^ZX\s]/m.test(await readFile(`/proc/${pid}/status`, 'utf8').catch(() => ''));
+}
+
+function signal(pid: number, name: NodeJS.Signals): void {
+  try {
+    process.kill(pid, name);
+  } catch {
+    // It has ended already.
+  }
+}

@@ -1,0 +1,254 @@
+/**
+ * Brings HAProxy to the wanted state. In: backends, certificates and challenges. Out: HAProxy started, changed over its
+ * socket, or reloaded. It reads each time what HAProxy has, so it continues where another shoald has stopped.
+ */
+import { join } from 'node:path';
+import { readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
+import { type Clock, delay, type Log } from '../../proto/runtime/runtime.ts';
+import type { DesiredService } from '../network/desired-state.ts';
+import {
+  certificateCommands,
+  mapCommands,
+  parseBusyServers,
+  parseServers,
+  serverCommands,
+} from './haproxy-commands.ts';
+import {
+  configFiles,
+  files,
+  fingerprintOf,
+  type HostSettings,
+  liveMaps,
+  type ProxyPlan,
+  planOf,
+} from './haproxy-config.ts';
+import { HaproxyProcess, type Worker } from './haproxy-process.ts';
+import {
+  CannotServe,
+  checkPorts,
+  examineHost,
+  findProgram,
+  type HaproxyOptions,
+  programOnPort,
+} from './host-checks.ts';
+import { addCounters, type Counters, parseCounters } from './route-counters.ts';
+import type { Backend, RouteProblem } from './route-table.ts';
+import { certificateProblem, type ServedState } from './served-state.ts';
+
+/** How long requests in progress delay the stop of their task. A websocket uses all of it. */
+const inFlightMs = 2_000;
+const inFlightPollMs = 50;
+
+export interface HaproxySyncOptions {
+  readonly haproxy: HaproxyOptions;
+  /** In memory, and only for HAProxy. */
+  readonly folder: string;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+export class HaproxySync {
+  readonly #options: HaproxySyncOptions;
+  readonly #process: HaproxyProcess;
+  #host: (HostSettings & { readonly program: string }) | undefined;
+  /** The worker that was seen last; undefined while none runs or responds. */
+  #worker: Worker | undefined;
+  /** Why HAProxy can't load a certificate, by its name. */
+  readonly #refused = new Map<string, string>();
+  /** Servers that were disabled since the last call of `takeDisabled`. */
+  #disabled: string[] = [];
+  /** Servers that were disabled at the last call of `deleteUnusedServers`. */
+  #unused: readonly string[] = [];
+  /** The counters at the start of the reload that is in progress. */
+  #frozenCounters: Counters | undefined;
+
+  constructor(options: HaproxySyncOptions) {
+    this.#options = options;
+    this.#process = new HaproxyProcess(options.folder, options.clock);
+  }
+
+  get isServing(): boolean {
+    return this.#worker !== undefined;
+  }
+
+  /** Whether the worker or the installed program has changed since the last look. */
+  async hasChanged(): Promise<boolean> {
+    const before = this.#worker?.pid;
+    if ((await this.look())?.pid !== before) return true;
+    const stamp = (await findProgram(this.#options.haproxy))?.stamp;
+    return this.#host !== undefined && stamp !== undefined && stamp !== this.#host.programStamp;
+  }
+
+  async look(): Promise<Worker | undefined> {
+    try {
+      this.#worker = await this.#process.worker();
+      return this.#worker;
+    } catch (error) {
+      this.#worker = undefined;
+      throw error;
+    }
+  }
+
+  /** Without `served`, only the tasks of a running HAProxy are changed. Throws CannotServe. */
+  async apply(
+    backends: readonly Backend[],
+    served: ServedState | undefined,
+    services: readonly DesiredService[],
+  ): Promise<void> {
+    const worker = await this.look();
+    // First, so that tasks are drained even if what follows is slow or fails.
+    const hasServers = worker !== undefined && (await this.#changeServers(backends));
+    if (served === undefined) return;
+    const hasRest = worker !== undefined && (await this.#changeRest(planOf(backends, served, this.#refused)));
+    const host = await this.#examineHost();
+    if (hasServers && hasRest && worker.fingerprint === fingerprintOf(backends, host)) return;
+    if (worker === undefined)
+      await checkPorts(host, services, (port) => programOnPort(port, this.#options.clock));
+    try {
+      await this.#writeChecked(backends, served, host);
+      if (worker === undefined) await this.#start(host.program);
+      else await this.#reload(worker);
+    } finally {
+      await this.#process.removeKeyFiles();
+    }
+  }
+
+  /** The certificates of `served` that HAProxy has refused. */
+  refusals(served: ServedState): RouteProblem[] {
+    return served.certificates
+      .flatMap(({ entries }) => entries)
+      .flatMap(({ name, hosts }) => {
+        const reason = this.#refused.get(name);
+        return reason === undefined ? [] : hosts.map((host) => certificateProblem(host, reason));
+      });
+  }
+
+  /** Resolves when the servers that were just disabled have no request in progress, or after a short time. */
+  async awaitRequestsInProgress(): Promise<void> {
+    const { clock } = this.#options;
+    const disabled = new Set(this.#disabled.splice(0));
+    const backends = new Set([...disabled].map((id) => id.split('/')[0]));
+    const command = `show servers conn ${backends.size === 1 ? [...backends][0] : ''}`;
+    const untilMs = clock.monotonicMs() + inFlightMs;
+    while (disabled.size > 0 && clock.monotonicMs() < untilMs) {
+      const listing = `${await this.#process.ask(command)}\n${await this.#process.askPredecessor(command)}`;
+      if (!parseBusyServers(listing).some((id) => disabled.has(id))) return;
+      await delay(clock, inFlightPollMs);
+    }
+  }
+
+  /**
+   * Deletes the servers that were already disabled at the last call, so that no request is about to use them. HAProxy
+   * refuses that while a server has connections. Resolves with whether any may be left.
+   */
+  async deleteUnusedServers(): Promise<boolean> {
+    const servers = parseServers(await this.#process.ask('show servers state'));
+    const before = new Set(this.#unused);
+    this.#unused = [...servers].flatMap(([id, { isEnabled }]) => (isEnabled ? [] : id));
+    for (const id of this.#unused) if (before.has(id)) await this.#process.ask(`del server ${id}`);
+    return this.#unused.length > 0;
+  }
+
+  /** Since HAProxy's start. A new worker counts from zero, so a file keeps the sum of its predecessors. */
+  async counters(): Promise<Counters> {
+    if (this.#frozenCounters !== undefined) return this.#frozenCounters;
+    const earlier = await readRebuildableJsonFile<Counters>(
+      this.#countersFile,
+      this.#options.log,
+      'the counters of routes restart',
+    );
+    const now = parseCounters(
+      await this.#process.ask('show stat -1 2 -1'),
+      await this.#process.ask('show table latency'),
+    );
+    return this.#frozenCounters ?? addCounters(earlier ?? {}, now);
+  }
+
+  async end(mayWait: () => boolean): Promise<void> {
+    if (this.#worker !== undefined) this.#options.log.info({}, 'stopping HAProxy');
+    this.#worker = undefined;
+    this.#refused.clear();
+    await this.#process.end(mayWait);
+  }
+
+  get #countersFile(): string {
+    return join(this.#options.folder, 'counters.json');
+  }
+
+  async #examineHost() {
+    const { haproxy, folder, clock } = this.#options;
+    const program = await findProgram(haproxy);
+    if (this.#host === undefined || this.#host.programStamp !== program?.stamp) {
+      this.#host = { ...(await examineHost(haproxy, program, folder, clock)), program: program?.path ?? '' };
+      this.#refused.clear();
+    }
+    return this.#host;
+  }
+
+  /** False when only a reload can do it. */
+  async #changeServers(backends: readonly Backend[]): Promise<boolean> {
+    const present = new Set((await this.#process.ask('show backend')).split('\n'));
+    const actual = parseServers(await this.#process.ask('show servers state'));
+    const { commands, disabled } = serverCommands(
+      actual,
+      backends.filter(({ name }) => present.has(name)),
+    );
+    this.#disabled = [...this.#disabled, ...disabled];
+    return this.#process.run(commands);
+  }
+
+  /** False when only a reload can do it. A host is redirected to HTTPS only while it has a certificate. */
+  async #changeRest({ certificates, maps }: ProxyPlan): Promise<boolean> {
+    const { folder } = this.#options;
+    const listing = await this.#process.ask(`show ssl crt-list ${folder}/${files.certificates}`);
+    const { additions, removals } = certificateCommands(folder, listing, certificates);
+    const commands = [...additions];
+    for (const name of liveMaps) {
+      const path = `${folder}/${name}`;
+      commands.push(...mapCommands(path, await this.#process.ask(`show map ${path}`), maps[name]));
+    }
+    return this.#process.run([...commands, ...removals]);
+  }
+
+  /** Leaves out each certificate that HAProxy names in an error. */
+  async #writeChecked(
+    backends: readonly Backend[],
+    served: ServedState,
+    host: HostSettings & { program: string },
+  ) {
+    for (;;) {
+      const plan = planOf(backends, served, this.#refused);
+      const errors = await this.#process.check(host.program, configFiles(plan, host));
+      if (errors === undefined) return;
+      const bad = plan.certificates.filter(({ name }) => errors.includes(name));
+      const reason = errors
+        .split('\n')[0]!
+        .replace(/^.* : /, '')
+        .replaceAll(`${host.folder}/`, '');
+      if (bad.length === 0)
+        throw new CannotServe(
+          `HAProxy rejects its configuration: ${reason}`,
+          "install the distribution's HAProxy: apt-get install haproxy",
+        );
+      for (const { name } of bad)
+        this.#refused.set(name, `HAProxy rejects it: ${reason.replace(/ ?'?keys\/\w+\.pem'?|\.$/g, '')}`);
+    }
+  }
+
+  async #start(program: string): Promise<void> {
+    await writeJsonFile(this.#countersFile, {}, { flush: false });
+    await this.#process.start(program);
+    this.#options.log.info({ pid: (await this.look())?.pid }, 'started HAProxy');
+  }
+
+  async #reload(worker: Worker): Promise<void> {
+    this.#frozenCounters = await this.counters();
+    try {
+      await this.#process.reload(worker);
+      await writeJsonFile(this.#countersFile, this.#frozenCounters, { flush: false });
+    } finally {
+      this.#frozenCounters = undefined;
+    }
+    this.#options.log.debug({ pid: (await this.look())?.pid }, 'reloaded HAProxy');
+  }
+}

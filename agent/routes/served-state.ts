@@ -1,0 +1,82 @@
+/**
+ * What the managers tell a node about serving routes. Pure. In: updates of shoal.v1.Routes/Watch. Out: their sum as
+ * plain JSON, and the part of it that is safe to pass to HAProxy.
+ */
+import type { RouteCertificate } from '../../proto/generated/shoal/v1/RouteCertificate.ts';
+import type { RoutesUpdate } from '../../proto/generated/shoal/v1/RoutesUpdate.ts';
+import { parseHostName } from '../../proto/routes/route.ts';
+import { formatSubnet, parseSubnet } from '../../proto/syntax/ip-address.ts';
+import { digestOf } from './digest.ts';
+import type { RouteProblem } from './route-table.ts';
+
+/** A command on HAProxy's socket has at most 16 kB. */
+const hostsPerEntry = 50;
+const pemBlock = /-----BEGIN (CERTIFICATE|(?:RSA |EC )?PRIVATE KEY)-----([A-Za-z0-9+/=\s]+)-----END \1-----/g;
+
+/** A line of HAProxy's list of certificates. */
+export interface CertificateEntry {
+  /** Changes with `pem` and `hosts`, so the names alone tell what a running HAProxy has. */
+  readonly name: string;
+  readonly pem: string;
+  readonly hosts: readonly string[];
+}
+
+interface ServedCertificate {
+  readonly id: string;
+  readonly entries: readonly CertificateEntry[];
+  readonly problems: readonly RouteProblem[];
+}
+
+export interface ServedState {
+  readonly serves: boolean;
+  readonly certificates: readonly ServedCertificate[];
+  /** Tokens and their key authorizations. */
+  readonly challenges: readonly (readonly [string, string])[];
+  readonly trustedProxies: readonly string[];
+}
+
+export function withRoutesUpdate(before: ServedState | undefined, update: RoutesUpdate): ServedState {
+  if (!update.serves) return { serves: false, certificates: [], challenges: [], trustedProxies: [] };
+  const byId = new Map((update.complete ? [] : (before?.certificates ?? [])).map((one) => [one.id, one]));
+  for (const id of update.removed_certificates ?? []) byId.delete(id);
+  for (const wire of update.certificates ?? []) byId.set(wire.id ?? '', certificateOf(wire));
+  return {
+    serves: true,
+    certificates: [...byId.values()],
+    challenges: (update.challenges ?? [])
+      .map(({ token = '', key_authorization = '' }) => [token, key_authorization] as const)
+      .filter(([token, answer]) => /^[\w-]{1,256}$/.test(token) && /^[\w.-]{1,512}$/.test(answer)),
+    trustedProxies: (update.trusted_proxies ?? []).flatMap((text) => {
+      const subnet = parseSubnet(text);
+      return subnet ? formatSubnet(subnet) : [];
+    }),
+  };
+}
+
+export function certificateProblem(host: string, reason: string): RouteProblem {
+  return {
+    message: `the certificate of ${host} can't be used (${reason}), so the host is served without HTTPS`,
+    remedy: 'replace the certificate: shoal service update --route-certificate SECRET SERVICE',
+    host,
+  };
+}
+
+/** The id never reaches HAProxy, and of the PEM text only its well-formed blocks do. */
+function certificateOf({ id = '', pem: text = '', hosts: names = [] }: RouteCertificate): ServedCertificate {
+  const hosts = names.filter((host) => parseHostName(host) === host).sort();
+  const blocks = [...text.matchAll(pemBlock)].map(([, label, body = '']) => {
+    const lines = body.replace(/\s/g, '').match(/.{1,64}/g) ?? [];
+    return [`-----BEGIN ${label}-----`, ...lines, `-----END ${label}-----\n`].join('\n');
+  });
+  const pem = blocks.join('');
+  if (!pem.includes('CERTIFICATE-----') || !pem.includes('PRIVATE KEY-----')) {
+    const reason = 'it is not a certificate with an unencrypted private key in PEM format';
+    return { id, entries: [], problems: hosts.map((host) => certificateProblem(host, reason)) };
+  }
+  const entries: CertificateEntry[] = [];
+  for (let start = 0; start < hosts.length; start += hostsPerEntry) {
+    const some = hosts.slice(start, start + hostsPerEntry);
+    entries.push({ name: digestOf(`${pem}${some.join()}`), pem, hosts: some });
+  }
+  return { id, entries, problems: [] };
+}

@@ -1,0 +1,202 @@
+/** A node that serves routes with the real HAProxy on loopback, tasks for it, and clients. */
+import { execFileSync } from 'node:child_process';
+import { generateKeyPairSync } from 'node:crypto';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import http from 'node:http';
+import https from 'node:https';
+import { type AddressInfo, createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { WebSocketServer } from 'ws';
+import { emptyDataPlane } from '../../../agent/network/desired-state.ts';
+import { HaproxyProcess } from '../../../agent/routes/haproxy-process.ts';
+import { RouteServer } from '../../../agent/routes/route-server.ts';
+import { realClock, realRandom } from '../../../cli/runtime.ts';
+import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
+import type { RoutesReport } from '../../../proto/generated/shoal/v1/RoutesReport.ts';
+import type { RoutesUpdate } from '../../../proto/generated/shoal/v1/RoutesUpdate.ts';
+import { silentLog } from '../../../proto/runtime/runtime.ts';
+import { endpoint, stateOf } from './states.ts';
+
+/** SHOAL_HAPROXY selects another version. */
+export const haproxyProgram = process.env.SHOAL_HAPROXY ?? '/usr/sbin/haproxy';
+
+export async function until(condition: () => unknown, describe = () => String(condition)): Promise<void> {
+  const endMs = performance.now() + 15_000;
+  while (!(await condition())) {
+    if (performance.now() > endMs) throw new Error(`timed out: ${describe()}`);
+    await sleep(10);
+  }
+}
+
+export function newNodeKey(): string {
+  const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+  return privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
+}
+
+/** A self-signed certificate and its key. */
+export function pemFor(commonName: string, key = ['ec', '-pkeyopt', 'ec_paramgen_curve:P-256']): string {
+  const options = ['-nodes', '-keyout', '-', '-subj', `/CN=${commonName}`];
+  return execFileSync('openssl', ['req', '-x509', '-newkey', ...key, ...options], {
+    stdio: 'pipe',
+  }).toString();
+}
+
+/** Below the ports that the kernel gives to clients, so that none takes it in the meantime. */
+async function freePort(): Promise<number> {
+  for (;;) {
+    const port = 20_000 + Math.floor(Math.random() * 10_000);
+    const server = createServer().listen(port, '127.0.0.1');
+    if (await once(server, 'listening').catch(() => undefined)) {
+      await once(server.close(), 'close');
+      return port;
+    }
+  }
+}
+
+export interface Sent {
+  readonly path?: string;
+  readonly method?: string;
+  readonly headers?: http.OutgoingHttpHeaders;
+  readonly body?: string | Buffer;
+  readonly isSecure?: boolean;
+  readonly agent?: http.Agent;
+  readonly address?: string;
+}
+
+/** Answers with its name and what it has received. `/hold` stays open, and `/reset` gets no response. */
+export class Task {
+  readonly server = http.createServer((request, response) => this.#answer(request, response));
+  readonly held: http.ServerResponse[] = [];
+  requests = 0;
+  connections = 0;
+  port = 0;
+  readonly name: string;
+
+  constructor(name: string) {
+    this.name = name;
+    this.server.on('connection', () => this.connections++);
+    new WebSocketServer({ server: this.server }).on('connection', (socket) => {
+      socket.on('message', (data) => socket.send(data)).on('error', () => {});
+    });
+  }
+
+  /** Its endpoint for these routes. */
+  at(routes: string, more: Parameters<typeof endpoint>[1] = {}) {
+    const route_ports = Object.fromEntries(routes.split(',').map((route) => [route, this.port]));
+    return endpoint('127.0.0.1', { route_ports, ...more });
+  }
+
+  kill(): void {
+    this.server.close();
+    this.server.closeAllConnections();
+  }
+
+  #answer(request: http.IncomingMessage, response: http.ServerResponse): void {
+    this.requests++;
+    const { url, headers } = request;
+    let bytes = 0;
+    request.on('data', (chunk: Buffer) => (bytes += chunk.length));
+    request.on('end', () => {
+      if (url === '/hold') this.held.push(response);
+      else if (url === '/reset') request.socket.destroy();
+      else response.end(JSON.stringify({ task: this.name, url, headers, bytes }));
+    });
+  }
+}
+
+export class RoutingNode {
+  readonly dataDir = mkdtempSync(join(tmpdir(), 'shoal-routes-'));
+  readonly runDir = mkdtempSync('/dev/shm/shoal-routes-');
+  readonly haproxy = new HaproxyProcess(join(this.runDir, 'routes'), realClock);
+  readonly #tasks: Task[] = [];
+  programs = [haproxyProgram];
+  /** No host has the last one. */
+  addresses = ['127.0.0.1', '::1', '2001:db8::1'];
+  key = newNodeKey();
+  httpPort = 0;
+  httpsPort = 0;
+  server!: RouteServer;
+  report: RoutesReport = {};
+  desired = emptyDataPlane;
+  #revision = 0;
+
+  /** Like a start of shoald, without a manager yet. */
+  async start(): Promise<void> {
+    this.httpPort ||= await freePort();
+    while (this.httpsPort === 0 || this.httpsPort === this.httpPort) this.httpsPort = await freePort();
+    const { dataDir, runDir, programs, addresses, httpPort, httpsPort } = this;
+    this.server = new RouteServer({
+      ...{ dataDir, runDir, clock: realClock, random: realRandom, log: silentLog },
+      haproxy: { programs, addresses, httpPort, httpsPort },
+      nodeKey: () => this.key,
+    });
+    await this.server.restore(this.desired);
+    this.server.connect((report) => (this.report = report));
+  }
+
+  async end(): Promise<void> {
+    await this.server.leave();
+    for (const task of this.#tasks) task.kill();
+    for (const folder of [this.dataDir, this.runDir]) rmSync(folder, { recursive: true });
+  }
+
+  async task(name: string): Promise<Task> {
+    const task = new Task(name);
+    this.#tasks.push(task);
+    await once(task.server.listen(0, '127.0.0.1'), 'listening');
+    task.port = (task.server.address() as AddressInfo).port;
+    return task;
+  }
+
+  /** Resolves when the data plane would confirm it. */
+  async follow(...services: OverlayService[]): Promise<void> {
+    this.desired = stateOf(services);
+    this.server.follow(this.desired);
+    await this.server.drained();
+  }
+
+  send(update: RoutesUpdate = {}): string {
+    const revision = String(++this.#revision);
+    this.server.receive({ serves: true, revision, ...update });
+    return revision;
+  }
+
+  /** Resolves when the node has confirmed it. */
+  async apply(update: RoutesUpdate = {}): Promise<void> {
+    const revision = this.send(update);
+    await until(
+      () => this.report.revision === revision,
+      () => JSON.stringify(this.report),
+    );
+  }
+
+  async workerPid(): Promise<number | undefined> {
+    return (await this.haproxy.worker())?.pid;
+  }
+
+  masterPid(): number {
+    return Number(readFileSync(join(this.runDir, 'routes/haproxy.pid'), 'utf8'));
+  }
+
+  async open(host: string, { isSecure, body, address = '127.0.0.1', headers, ...rest }: Sent = {}) {
+    const request = (isSecure ? https : http).request({
+      ...{ host: address, port: isSecure ? this.httpsPort : this.httpPort, agent: false },
+      ...{ headers: { host, ...headers }, servername: host, rejectUnauthorized: false, ...rest },
+    });
+    const [response] = await once(request.end(body), 'response');
+    return response as http.IncomingMessage;
+  }
+
+  async request(host: string, sent: Sent = {}) {
+    const response = await this.open(host, sent);
+    const certificate = (response.socket as import('node:tls').TLSSocket).getPeerCertificate?.().subject?.CN;
+    const body = await text(response);
+    const seen: { task?: string; url?: string; headers?: http.IncomingHttpHeaders; bytes?: number } =
+      body.startsWith('{') ? JSON.parse(body) : {};
+    return { ...seen, status: response.statusCode, location: response.headers.location, body, certificate };
+  }
+}

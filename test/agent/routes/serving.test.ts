@@ -1,0 +1,258 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs';
+import { Agent } from 'node:http';
+import { connect } from 'node:http2';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { healthPath } from '../../../proto/routes/settings.ts';
+import { pemFor, RoutingNode, type Task, until } from './fixture.ts';
+import { endpoint, service } from './states.ts';
+
+describe('routes served by HAProxy', () => {
+  let node: RoutingNode;
+  let web: Task;
+  let api: Task;
+  const secure = { id: 'secure.test', pem: '', hosts: ['secure.test'] };
+  const local = (name: string, route: string, task: Task) =>
+    service(name, `${route}=${task.port}`, endpoint('127.0.0.1'));
+  const services = () => [
+    local('web', 'shop.test', web),
+    local('api', 'shop.test/api', api),
+    local('deep', 'shop.test/api/v2', web),
+    local('secure', 'secure.test', web),
+    service('empty', 'empty.test=80'),
+    service('pair', 'pair.test=1', web.at('pair.test'), api.at('pair.test')),
+    service(
+      'shared',
+      'shared.test=1',
+      web.at('shared.test', { weight: 900 }),
+      api.at('shared.test', { weight: 300 }),
+    ),
+    service('half', 'half.test=1', endpoint('127.0.0.1'), api.at('half.test')),
+  ];
+
+  before(async () => {
+    node = new RoutingNode();
+    [web, api] = [await node.task('web'), await node.task('api')];
+    secure.pem = pemFor('secure');
+    await node.start();
+    await node.follow(...services());
+    await node.apply({ complete: true, certificates: [secure] });
+  });
+  afterEach(() => node.apply({ complete: true, certificates: [secure] }));
+  after(() => node.end());
+
+  for (const [host, path, task] of [
+    ['shop.test', '/', 'web'],
+    ['shop.test', '/api', 'api'],
+    ['shop.test', '/api?a=1', 'api'],
+    ['shop.test', '/api/v1/x', 'api'],
+    ['shop.test', '/api/v2/x', 'web'],
+    ['shop.test', '/apix', 'web'],
+    ['SHOP.Test.:8080', '/api/', 'api'],
+  ] as const) {
+    it(`passes ${host}${path} unchanged to ${task}`, async () => {
+      const seen = await node.request(host, { path });
+      assert.deepEqual([seen.task, seen.url, seen.headers?.host], [task, path, host]);
+    });
+  }
+
+  it('explains in one line that a host is unknown, or a route has no task', async () => {
+    for (const host of ['other.test', 'shop.test.other', 'shop.tes', 'shop.test/api'])
+      assert.match((await node.request(host)).body, /^404 Not Found: no service .*\n$|400 Bad request/, host);
+    const { status, body } = await node.request('empty.test');
+    assert.equal(status, 503);
+    assert.match(body, /^503 Service Unavailable: no task .*\n$/);
+  });
+
+  it('answers the health path for any host, over IPv6 too', async () => {
+    for (const address of ['127.0.0.1', '::1'])
+      for (const host of ['10.0.0.1', 'secure.test'])
+        assert.equal((await node.request(host, { path: healthPath, address })).body, 'OK\n');
+  });
+
+  it('redirects to HTTPS with method, path and query when the host has a certificate', async () => {
+    const { status, location } = await node.request('Secure.test:80', {
+      method: 'POST',
+      path: '/a/b?c=%20d',
+    });
+    assert.deepEqual([status, location], [308, `https://secure.test:${node.httpsPort}/a/b?c=%20d`]);
+  });
+
+  it('answers known tokens before the redirect, and only while they are known', async () => {
+    const ask = (token: string) =>
+      node.request('secure.test', { path: `/.well-known/acme-challenge/${token}` });
+    await node.apply({ challenges: [{ token: 'to-k_en', key_authorization: 'to-k_en.print' }] });
+    assert.equal((await ask('to-k_en')).body, 'to-k_en.print');
+    assert.equal((await ask('other')).status, 308);
+    await node.apply();
+    assert.equal((await ask('to-k_en')).status, 308);
+  });
+
+  it('speaks HTTP/2', async () => {
+    const session = connect(`https://127.0.0.1:${node.httpsPort}`, {
+      servername: 'secure.test',
+      rejectUnauthorized: false,
+    });
+    const { headers } = JSON.parse(await text(session.request({ ':authority': 'secure.test' })));
+    session.close();
+    assert.deepEqual(
+      [headers['x-forwarded-proto'], headers['x-forwarded-port']],
+      ['https', `${node.httpsPort}`],
+    );
+  });
+
+  it("shows no other host's certificate for an unknown name", async () => {
+    await assert.rejects(node.request('shop.test', { isSecure: true }), /unrecognized name/);
+  });
+
+  it('passes on each event of a stream at once, and a large upload', async () => {
+    const opening = node.open('shop.test', { path: '/hold' });
+    await until(() => web.held.length > 0);
+    const stream = web.held.pop()!.writeHead(200, { 'content-type': 'text/event-stream' });
+    stream.write('data: 1\n\n');
+    assert.equal(String(await once(await opening, 'data')), 'data: 1\n\n');
+    stream.end();
+    const body = Buffer.alloc(50e6);
+    assert.equal(
+      (await node.request('secure.test', { isSecure: true, method: 'PUT', body })).bytes,
+      body.length,
+    );
+  });
+
+  const claimed = {
+    forwarded: 'for=192.0.2.1',
+    'x-forwarded-for': '192.0.2.1',
+    'x-forwarded-proto': 'https',
+    'x-forwarded-host': 'front.test',
+    'x-forwarded-prefix': '/x',
+  };
+  const forwarding = async (host: string, headers: Record<string, string>) => {
+    const seen = (await node.request(host, { headers })).headers ?? {};
+    return Object.fromEntries(Object.entries(seen).filter(([name]) => /forwarded|real/.test(name)));
+  };
+
+  it("replaces a client's own forwarding headers", async () => {
+    await node.apply({ trusted_proxies: ['192.0.2.0/24'] });
+    assert.deepEqual(
+      await forwarding('shop.test', { ...claimed, 'x-real-ip': '192.0.2.1', x_forwarded_for: '192.0.2.1' }),
+      {
+        'x-forwarded-for': '127.0.0.1',
+        'x-forwarded-proto': 'http',
+        'x-forwarded-host': 'shop.test',
+        'x-forwarded-port': `${node.httpPort}`,
+        'x-real-ip': '127.0.0.1',
+      },
+    );
+    assert.equal((await node.request('secure.test', { headers: claimed })).status, 308);
+  });
+
+  it('keeps the forwarding headers of a trusted proxy, and does not redirect its HTTPS requests', async () => {
+    await node.apply({ trusted_proxies: ['127.0.0.0/8', '2001:db8::/32'] });
+    assert.deepEqual(await forwarding('secure.test', claimed), {
+      ...claimed,
+      'x-forwarded-for': '192.0.2.1, 127.0.0.1',
+      'x-forwarded-port': `${node.httpsPort}`,
+      'x-real-ip': '192.0.2.1',
+    });
+    assert.equal((await node.request('secure.test')).status, 308);
+  });
+
+  it('shares the requests of one connection by weight', async () => {
+    const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+    const all = await Promise.all(Array.from({ length: 100 }, () => node.request('shared.test', { agent })));
+    agent.destroy();
+    const share = all.filter(({ task }) => task === 'api').length;
+    assert.ok(Math.abs(share - 25) <= 2, `${share} of 100`);
+  });
+
+  it('tries another task when a connect fails, but never repeats a request that was sent', async () => {
+    for (let turn = 0; turn < 4; turn++)
+      assert.equal((await node.request('half.test', { method: 'POST', body: 'x' })).task, 'api');
+    const before = web.requests + api.requests;
+    const { status } = await node.request('pair.test', { method: 'POST', path: '/reset', body: 'x' });
+    assert.deepEqual([status, web.requests + api.requests - before], [502, 1]);
+  });
+
+  it('adds, renews, replaces and removes certificates without a reload', async () => {
+    const pid = await node.workerPid();
+    const shown = async (host: string) => (await node.request(host, { isSecure: true })).certificate;
+    const hosts = ['shop.test', ...Array.from({ length: 120 }, (_, index) => `h${index}.test`)];
+    await node.apply({
+      certificates: [
+        { ...secure, pem: pemFor('renewed') },
+        { id: 'own..1', pem: pemFor('own'), hosts },
+      ],
+    });
+    assert.deepEqual(
+      [await shown('secure.test'), await shown('shop.test'), await shown('h99.test')],
+      ['renewed', 'own', 'own'],
+    );
+    await node.apply({
+      certificates: [{ id: 'own..2', pem: pemFor('next'), hosts }],
+      removed_certificates: ['own..1'],
+    });
+    assert.equal(await shown('shop.test'), 'next');
+    await node.apply({ complete: true });
+    assert.equal((await node.request('secure.test')).task, 'web');
+    await assert.rejects(shown('secure.test'));
+    assert.equal(await node.workerPid(), pid);
+  });
+
+  it('reports each bad certificate with its host and serves the others', async () => {
+    const [key] = /-----BEGIN PRIVATE.*PRIVATE KEY-----\n/s.exec(pemFor('other'))!;
+    const certificates = [
+      { id: 'a', pem: pemFor('weak', ['rsa:512']), hosts: ['shop.test'] },
+      { id: 'b', pem: key + pemFor('mismatch').split('END PRIVATE KEY-----')[1], hosts: ['empty.test'] },
+      { id: 'c', pem: 'text', hosts: ['half.test'] },
+      { id: 'd', pem: pemFor('good'), hosts: ['pair.test'] },
+    ];
+    await node.apply({ certificates });
+    assert.deepEqual(node.report.problems?.map(({ host }) => host).sort(), [
+      'empty.test',
+      'half.test',
+      'shop.test',
+    ]);
+    assert.equal(node.report.is_serving, true);
+    assert.equal((await node.request('pair.test', { isSecure: true })).certificate, 'good');
+    assert.equal((await node.request('shop.test')).task, 'web');
+  });
+
+  it('runs without root in an empty directory, and leaves no key in a file', async () => {
+    const pid = await node.workerPid();
+    assert.doesNotMatch(readFileSync(`/proc/${pid}/status`, 'utf8'), /^(Uid|Gid|Groups):.*\b0\b/m);
+    const folder = join(node.runDir, 'routes');
+    assert.equal(readlinkSync(`/proc/${pid}/root`), join(folder, 'empty'));
+    for (const name of ['', 'master.sock', 'worker.sock'])
+      assert.equal(statSync(join(folder, name)).mode & 0o077, 0);
+    const all = [node.dataDir, node.runDir].flatMap((path) =>
+      readdirSync(path, { recursive: true, withFileTypes: true }),
+    );
+    for (const { parentPath, name } of all.filter((entry) => entry.isFile()))
+      assert.ok(!readFileSync(join(parentPath, name), 'utf8').includes(secure.pem.split('\n')[2]!), name);
+  });
+
+  it('counts responses and their times for each route, across reloads', async () => {
+    const figures = async (name: string) =>
+      (await node.server.figures()).find(({ route }) => route === name)!;
+    await node.follow(...services(), local('counted', 'counted.test', web), service('none', 'none.test=80'));
+    await node.request('none.test');
+    await node.request('counted.test');
+    const slow = node.request('counted.test', { path: '/hold' });
+    await until(() => web.held.length > 0);
+    setTimeout(() => web.held.pop()!.writeHead(404).end(), 60);
+    await slow;
+    await node.follow(local('counted', 'counted.test', web), service('none', 'none.test=80'));
+    await node.request('counted.test');
+    assert.deepEqual((await figures('none.test')).responses, [0, 0, 0, 0, 1]);
+    const { service: name, responses, buckets, totalSeconds } = await figures('counted.test');
+    assert.deepEqual(
+      [name, responses, buckets.at(-1)],
+      ['counted', [0, 2, 0, 1, 0], { seconds: Infinity, count: 3 }],
+    );
+    assert.ok(buckets.find(({ seconds }) => seconds === 0.05)!.count < 3);
+    assert.ok(totalSeconds >= 0.055 && totalSeconds < 10, `${totalSeconds}`);
+    await node.follow(...services());
+  });
+});
