@@ -215,6 +215,7 @@ export class CertificateOrders {
       const Failure = failureAfter(record.Failure, fault, settings.digest, clock.now());
       const isNews = this.#wait(host, fault, Failure);
       if (!isWorthStoring(record.Failure, Failure)) return;
+      // In one entry, so that the next leader finds either the failed order or its back-off.
       await propose([merge(record, { Failure, ...(fault.endsOrder ? withoutOrder(record) : {}) })]);
       if (isNews)
         log.warn({ host, reason: Failure.Message, retryAt: Failure.RetryAt }, "can't get a certificate");

@@ -87,7 +87,7 @@ export function authorityFault({ type, detail, retryAfterMs }: Problem, director
 
 /** Whether the problem is no judgement of the name, so that the order can be continued. */
 export function isTemporary({ type, status = 0 }: Problem): boolean {
-  return status >= 500 || type === 'unreachable' || type === 'untrusted';
+  return status >= 500 || ['unreachable', 'untrusted', 'badNonce'].includes(type);
 }
 
 /** The authority has refused the name, or its validation has failed. */

@@ -28,11 +28,11 @@ import {
   type Fault,
   isTemporary,
   noServingNode,
+  printable,
   privateName,
   refusal,
   unknownName,
 } from './faults.ts';
-import { withoutOrder } from './next-step.ts';
 
 /** How long a validation waits for slow nodes. */
 const nodesWaitMs = 10_000;
@@ -108,7 +108,7 @@ export class OrderAttempt {
     for (let pollMs = firstPollMs; order.status !== 'valid'; pollMs = Math.min(pollMs * 2, longestPollMs)) {
       if (order.status === 'invalid') {
         const problem = await this.#problemOf(session, order);
-        return this.#failed(problem ?? { type: 'unexpected', detail: 'the order became invalid' });
+        return this.#refusal(problem ?? { type: 'unexpected', detail: 'the order became invalid' });
       }
       if (clock.monotonicMs() > deadlineMs)
         throw new AuthorityError({ type: 'late', detail: 'the order is not finished yet', status: 504 });
@@ -145,11 +145,7 @@ export class OrderAttempt {
     const { acme, clock } = this.#options;
     const Order = { Directory: this.#settings.directory, StartedAt: new Date(clock.now()).toISOString() };
     await this.#save({ Order, Private: { ...this.#record().Private, OrderKey: acme.newKey() } });
-    const order = await session.createOrder(this.#host).catch(async (error: unknown) => {
-      if (error instanceof AuthorityError && !isTemporary(error.problem))
-        await this.#save(withoutOrder(this.#record()));
-      throw error;
-    });
+    const order = await session.createOrder(this.#host);
     await this.#save({ Order: { ...Order, URL: order.url } });
     return order;
   }
@@ -193,9 +189,11 @@ export class OrderAttempt {
     const Key = this.#record().Private.OrderKey!;
     const chain = fitsKey(text, Key) ? readCertificates(text) : [];
     if (!chain[0]?.checkHost(this.#host, { subject: 'never' }))
-      return this.#failed({ type: 'unexpected', detail: 'it sent a certificate for another key or name' });
+      return this.#refusal({ type: 'unexpected', detail: 'it sent a certificate for another key or name' });
+    const facts = certificateFactsOf(chain[0]);
     const Issued = {
-      ...certificateFactsOf(chain[0]),
+      ...facts,
+      Issuer: printable(facts.Issuer),
       Directory: this.#settings.directory,
       Chain: chain.join(''),
       ReceivedAt: new Date(this.#options.clock.now()).toISOString(),
@@ -204,16 +202,12 @@ export class OrderAttempt {
     return undefined;
   }
 
-  /** The order can't be continued. It is removed in the entry that stores the failure, so no leader skips the back-off. */
-  async #failed(problem: Problem): Promise<Fault> {
-    return { ...(await this.#refusal(problem)), endsOrder: true };
-  }
-
   async #refusal(problem: Problem): Promise<Fault> {
     const { store, resolver } = this.#options;
     const allowedIssuers = problem.type === 'caa' ? await resolver.allowedIssuers(this.#host) : [];
     const findings = { addresses: this.#addresses, allowedIssuers, servers: chosenRouteServers(store) };
-    return refusal(problem, this.#host, findings);
+    const canContinue = problem.type === 'rateLimited' && this.#record().Order?.URL !== undefined;
+    return { ...refusal(problem, this.#host, findings), endsOrder: !canContinue };
   }
 
   /** The signal aborts when the record is removed. */

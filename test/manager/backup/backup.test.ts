@@ -31,6 +31,7 @@ import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../../simulation/effects/clock.ts';
 import { seededRandom } from '../../simulation/effects/random.ts';
+import { testAccount, testCertificate } from '../certificates/examples.ts';
 import { oldFormats, placeOldFormat } from '../formats/formats.ts';
 import { testProblem, testWebhook } from '../notifications/examples.ts';
 import { makeNode, makeSpec } from '../orchestrator/world/objects.ts';
@@ -258,6 +259,28 @@ describe('backup: restored', function () {
     copy.restore(backup.facts.index, backup.state);
     const { Private, Announced } = copy.find('webhook', 'name', 'ops')[0]!;
     assert.deepEqual([Private, Announced], [object.Private, object.Announced]);
+  });
+
+  it('keeps certificates, their orders and the ACME account with their keys', async () => {
+    const plain = await makeBackup();
+    const store = new Store();
+    store.restore(39, plain.state);
+    store.applyEntry(40, { now, changes: raiseFeatureVersion(store, []) });
+    const changes: Change[] = [
+      { op: 'create', kind: 'certificate', object: testCertificate },
+      { op: 'create', kind: 'acmeAccount', object: testAccount },
+    ];
+    store.applyEntry(41, { now, changes });
+    const backup = await openBackup(await seal({ ...plain, state: store.snapshot() }), key);
+    assert.deepEqual((await verifyBackup(backup, context)).faults, []);
+    const copy = new Store();
+    copy.restore(backup.facts.index, backup.state);
+    const { Issued, Order, Private } = copy.get('certificate', testCertificate.ID)!;
+    assert.deepEqual({ ...testCertificate, Issued, Order, Private }, testCertificate);
+    assert.deepEqual(
+      copy.find('acmeAccount', 'name', testAccount.Directory)[0]?.Private,
+      testAccount.Private,
+    );
   });
 
   for (const version of oldFormats) {

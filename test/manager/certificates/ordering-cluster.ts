@@ -29,23 +29,39 @@ export class OrderingCluster {
   nodeState: 'ready' | 'waiting' | 'failed' = 'ready';
   /** How far the leader's clocks are ahead. */
   aheadMs = 0;
-  /** How many times faster its timers run. */
-  speed = 1;
   readonly #pebble: Pebble;
+  /** The leader's timers with their times. */
+  readonly #timers = new Map<() => void, number>();
   #stop = (): void => {};
   readonly #clock: Clock = {
     now: () => realClock.now() + this.aheadMs,
     monotonicMs: () => realClock.monotonicMs() + this.aheadMs,
-    after: (delayMs, action) => realClock.after(delayMs / this.speed, action),
+    after: (delayMs, action) => {
+      const fire = (): void => {
+        cancel();
+        action();
+      };
+      const cancel = (): void => {
+        timer.cancel();
+        this.#timers.delete(fire);
+      };
+      const timer = realClock.after(delayMs, fire);
+      this.#timers.set(fire, this.#clock.monotonicMs() + delayMs);
+      return { cancel };
+    },
   };
 
   constructor(pebble: Pebble) {
     this.#pebble = pebble;
     this.apply({ op: 'create', kind: 'cluster', object: makeCluster() });
     this.apply({ op: 'create', kind: 'node', object: node }, ...raiseFeatureVersion(this.store, []));
-    pebble.answer = (token) =>
-      this.store.list('certificate').find(({ Order }) => Order?.Challenge?.Token === token)?.Order?.Challenge
-        ?.KeyAuthorization;
+    pebble.answer = (token) => this.answer(token);
+  }
+
+  /** What a node answers for a token. */
+  answer(token: string): string | undefined {
+    const challenges = this.store.list('certificate').map(({ Order }) => Order?.Challenge);
+    return challenges.find((challenge) => challenge?.Token === token)?.KeyAuthorization;
   }
 
   apply(...changes: Change[]): number {
@@ -146,6 +162,16 @@ export class OrderingCluster {
     return assert.fail(
       `never true: ${find}\n${JSON.stringify([failures.slice(0, 5), this.warnings, this.calls])}`,
     );
+  }
+
+  /** Like `until`, while the leader's clocks advance by a second at each look. */
+  hurryUntil(isDone: () => unknown): Promise<unknown> {
+    return this.until(() => {
+      if (isDone()) return true;
+      this.aheadMs += 1_000;
+      for (const [fire, atMs] of [...this.#timers]) if (atMs <= this.#clock.monotonicMs()) fire();
+      return false;
+    });
   }
 
   issued(host: string, before?: HostCertificate['Issued']) {

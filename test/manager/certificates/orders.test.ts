@@ -1,7 +1,20 @@
 /** Orders from a real pebble. */
 import assert from 'node:assert/strict';
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { OrderingCluster } from './ordering-cluster.ts';
+import { once } from 'node:events';
+import http from 'node:http';
+import https from 'node:https';
+import { type AddressInfo, connect } from 'node:net';
+import { realClock, realRandom } from '../../../cli/runtime.ts';
+import { acmeAdapter } from '../../../manager/certificates/acme-adapter.ts';
+import type { Acme } from '../../../manager/certificates/authority.ts';
+import { nameResolver } from '../../../manager/certificates/name-resolver.ts';
+import { retryChanges } from '../../../manager/model/routes/certificate-retry.ts';
+import { leadsToRoots } from '../../../proto/pki/certificate.ts';
+import { makeAuthority, makeRequest, signRequest } from '../../../proto/pki/x509.ts';
+import { acmeAgreedLabel, acmeEmailLabel } from '../../../proto/routes/settings.ts';
+import { freePort } from '../../cli/clusters/daemon.ts';
+import { node, OrderingCluster } from './ordering-cluster.ts';
 import { Pebble } from './pebble.ts';
 
 const host = 'shop.shoal.test';
@@ -40,5 +53,285 @@ describe('manager/certificates with pebble', function () {
       assert.deepEqual([Order, Failure, Private.OrderKey], [undefined, undefined, undefined]);
     }
     assert.deepEqual([pebble.orders, cluster.count('register'), cluster.warnings], [hosts.length, 1, []]);
+  });
+
+  const begin = (options: Parameters<OrderingCluster['lead']>[0] = {}): void => {
+    cluster.agree();
+    cluster.route(host);
+    cluster.lead(options);
+  };
+  const renewalIsDue = (): void => {
+    const { NotBefore, NotAfter } = cluster.record(host).Issued!;
+    cluster.aheadMs += (Date.parse(NotAfter) - Date.parse(NotBefore)) * 0.67;
+  };
+
+  it("leaves the cluster's own authority working, although the library brings another X.509 library", async () => {
+    begin();
+    await cluster.issued(host);
+    const times = { notBeforeMs: 0, notAfterMs: Date.now() + 60_000, serial: realRandom.bytes(16) };
+    const root = await makeAuthority({ commonName: 'root', ...times });
+    const subject = { organization: 'o', unit: 'u', commonName: 'n' };
+    const pem = await signRequest((await makeRequest()).requestPem, root, {
+      subject,
+      dnsNames: [],
+      ...times,
+    });
+    assert.ok(leadsToRoots(pem, root.certificatePem));
+  });
+
+  it('contacts nobody before the agreement to this directory', async () => {
+    cluster.agree({ [acmeAgreedLabel]: 'https://127.0.0.1:1/other' });
+    cluster.route(host);
+    const Order = { Directory: pebble.directory, StartedAt: '' };
+    cluster.apply({ op: 'merge', kind: 'certificate', id: cluster.record(host).ID, fields: { Order } });
+    cluster.lead();
+    await cluster.until(() => !cluster.record(host).Order);
+    assert.deepEqual([cluster.calls, cluster.store.count('acmeAccount')], [[], 0]);
+    cluster.agree();
+    await cluster.issued(host);
+  });
+
+  it('places one order when the leader is replaced after any step of the first order or of a renewal', async () => {
+    const stoppedAt = async (step: number): Promise<boolean> => {
+      const own = new OrderingCluster(pebble);
+      clusters.push(own);
+      let steps = 0;
+      own.afterStep = () => void (++steps === step && own.lead());
+      own.agree();
+      own.route(host);
+      own.lead();
+      const first = await own.issued(host).finally(() => own.stop());
+      const wasReached = steps >= step;
+      own.aheadMs = Date.parse(first.NotAfter) - Date.now();
+      steps = 0;
+      own.lead();
+      await own.issued(host, first).finally(() => own.stop());
+      assert.deepEqual([own.warnings, own.store.count('acmeAccount')], [[], 1], `step ${step}`);
+      return wasReached;
+    };
+    const clusters: OrderingCluster[] = [];
+    const reached = Promise.all(Array.from({ length: 24 }, (_, at) => stoppedAt(at + 1)));
+    pebble.answer = (token) => clusters.map((one) => one.answer(token)).find(Boolean);
+    assert.deepEqual(
+      (await reached).filter((_, at) => at === 14 || at === 23),
+      [true, false],
+    );
+    assert.equal(pebble.orders, 48);
+    assert.equal(pebble.log.match(/Issued certificate serial/g)?.length, 48);
+  });
+
+  it('keeps the old certificate while its renewal fails, and the back-off when the leader changes', async () => {
+    begin();
+    const first = await cluster.issued(host);
+    const { Key } = cluster.record(host).Private;
+    const { answer } = pebble;
+    pebble.answer = () => undefined;
+    renewalIsDue();
+    cluster.lead();
+    const { Message, Remedy, WaitMs } = await cluster.failure(host);
+    assert.match(
+      Message,
+      /^the certificate authority got a wrong answer from shop.shoal.test on port 80 \(.*404/,
+    );
+    assert.match(Remedy, /acme-challenge.*"shoal route retry shop.shoal.test"$/);
+    const { Issued, Order, Private } = cluster.record(host);
+    assert.deepEqual([WaitMs, Issued, Order, Private], [60_000, first, undefined, { Key }]);
+
+    pebble.answer = answer;
+    cluster.lead();
+    cluster.route(`other.${host}`);
+    await cluster.issued(`other.${host}`);
+    assert.deepEqual([pebble.orders, cluster.record(host).Failure?.Count], [3, 1]);
+    cluster.aheadMs += 60_000;
+    cluster.lead();
+    await cluster.issued(host, first);
+    assert.notEqual(cluster.record(host).Private.Key, Key);
+  });
+
+  it('explains a failed connection by DNS, and tries again on request and with other settings', async () => {
+    pebble.addresses.set(host, ['127.0.0.2']);
+    begin();
+    const { Message, Remedy } = await cluster.failure(host);
+    assert.match(Message, /can't connect to shop.shoal.test on port 80; 127.0.0.2 is no address of a node/);
+    assert.match(Remedy, /^point the name to a node, or forward port 80 of 127.0.0.2 to one/);
+    cluster.apply(...retryChanges(cluster.store, host));
+    await cluster.failure(host);
+    assert.equal(pebble.orders, 2);
+    pebble.addresses.clear();
+    cluster.agree({ [acmeEmailLabel]: 'ops@example.com' });
+    await cluster.issued(host);
+    assert.deepEqual(retryChanges(cluster.store, host), []);
+  });
+
+  it('orders no name without an address, stores that once, and orders when the address is there', async () => {
+    pebble.addresses.set(host, []);
+    let lookups = 0;
+    const resolver = nameResolver([pebble.dnsServer]);
+    begin({
+      resolver: { ...resolver, addresses: (name) => resolver.addresses(name).finally(() => lookups++) },
+    });
+    assert.equal((await cluster.failure(host)).Message, 'shop.shoal.test has no address in DNS');
+    const { index } = cluster.store;
+    await cluster.hurryUntil(() => lookups >= 4);
+    assert.deepEqual([cluster.calls, cluster.store.index, cluster.warnings.length], [[], index, 1]);
+    pebble.addresses.clear();
+    await cluster.hurryUntil(() => cluster.calls.length > 0);
+    await cluster.issued(host);
+  });
+
+  it('spends no validation while no node answers, and continues the same order when one does', async () => {
+    cluster.nodeState = 'failed';
+    begin();
+    assert.match((await cluster.failure(host)).Message, /^no node serves routes/);
+    assert.deepEqual(cluster.calls, []);
+    cluster.nodeState = 'waiting';
+    await cluster.hurryUntil(() => cluster.calls.length > 0);
+    await cluster.until(() => cluster.record(host).Order?.Challenge);
+    const calls = cluster.calls.length;
+    const endMs = cluster.aheadMs + 60_000;
+    await cluster.hurryUntil(() => cluster.aheadMs > endMs);
+    assert.equal(cluster.calls.length, calls);
+    cluster.nodeState = 'ready';
+    await cluster.hurryUntil(() => cluster.calls.length > calls);
+    await cluster.issued(host);
+    assert.deepEqual([pebble.orders, cluster.count('validate')], [1, 1]);
+  });
+
+  it('waits 10 s for a slow node, and then asks for the validation', async () => {
+    begin({ progress: () => ({ ready: [node], waiting: [node] }) });
+    await cluster.until(() => cluster.record(host).Order?.Challenge);
+    await cluster.hurryUntil(() => cluster.count('validate'));
+    assert.ok(cluster.aheadMs >= 5_000 && cluster.aheadMs <= 11_000, String(cluster.aheadMs));
+    await cluster.issued(host);
+  });
+
+  it('tells the authority a changed email address at once, and reports one that it rejects', async () => {
+    begin();
+    await cluster.issued(host);
+    cluster.agree({ [acmeEmailLabel]: 'ops@example.com' });
+    await cluster.until(() => cluster.store.list('acmeAccount')[0]?.Email === 'ops@example.com');
+    assert.deepEqual([cluster.count('register'), pebble.orders], [2, 1]);
+    cluster.agree({ [acmeEmailLabel]: 'öps@example.com' });
+    cluster.route(`new.${host}`);
+    const { Message, Remedy } = await cluster.failure(`new.${host}`);
+    assert.match(`${Message}; ${Remedy}`, /rejects the email address: .*--acme-email/);
+  });
+
+  it('orders again from a changed directory through a proxy, and keeps the old certificate until then', async () => {
+    const port = Number(new URL(pebble.directory).port);
+    const proxy = http.createServer().on('connect', (_request, client) => {
+      const server = connect(port, '127.0.0.1').on('error', () => {});
+      client.on('error', () => {}).write('HTTP/1.1 200 OK\r\n\r\n');
+      client.pipe(server).pipe(client);
+    });
+    await once(proxy.listen(0, '127.0.0.1').unref(), 'listening');
+    const HTTPS_PROXY = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+    begin({ acme: acmeAdapter({ HTTPS_PROXY }, realClock) });
+    const first = await cluster.issued(host);
+    cluster.afterStep = () => assert.ok(cluster.record(host).Issued);
+    const directory = `https://acme.shoal.test:${port}/dir`;
+    cluster.agree({}, { directory, ca: pebble.ca });
+    assert.equal((await cluster.issued(host, first)).Directory, directory);
+    proxy.close();
+  });
+
+  it('names --acme-ca for an untrusted directory, and --acme-directory for a wrong URL', async () => {
+    const times = { notBeforeMs: 0, notAfterMs: Date.now() + 60_000, serial: realRandom.bytes(16) };
+    const { certificatePem: ca } = await makeAuthority({ commonName: 'other', ...times });
+    cluster.agree({}, { directory: pebble.directory, ca });
+    cluster.route(host);
+    cluster.lead();
+    const { Message, Remedy } = await cluster.failure(host);
+    assert.match(
+      `${Message}; ${Remedy}`,
+      /127.0.0.1:\d+ can't be verified: its certificate is not trusted.*--acme-ca/,
+    );
+    cluster.agree({}, { directory: `${pebble.directory}x`, ca: pebble.ca });
+    await cluster.until(() =>
+      cluster.record(host).Failure?.Message.endsWith('the URL is not an ACME directory'),
+    );
+    assert.match(cluster.record(host).Failure!.Remedy, /--acme-directory/);
+  });
+
+  it('makes a few calls and log entries for 1,000 names while the authority is unreachable', async () => {
+    const hosts = Array.from({ length: 1_000 }, (_, at) => `n${at}.${host}`);
+    cluster.agree({}, { directory: `https://127.0.0.1:${await freePort()}/dir`, ca: pebble.ca });
+    cluster.route(...hosts);
+    const { index } = cluster.store;
+    cluster.lead();
+    for (const round of [1, 2, 3]) {
+      await cluster.until(() => hosts.every((name) => cluster.record(name).Failure?.Count === round));
+      assert.ok(
+        cluster.calls.length <= 4 * round && cluster.store.index - index <= 6 * round,
+        `round ${round}`,
+      );
+      assert.equal(cluster.warnings.length, round);
+      cluster.aheadMs += cluster.record(hosts[0]!).Failure!.WaitMs!;
+      cluster.lead();
+    }
+    assert.match(cluster.record(hosts[999]!).Failure!.Message, /can't be reached: connection refused$/);
+  });
+
+  it("waits as long as the authority's Retry-After says, and cleans its text", async () => {
+    const server = https.createServer(pebble.identity, (_request, response) => {
+      const problem = {
+        type: 'urn:ietf:params:acme:error:rateLimited',
+        detail: `\x1b[2J\n${'x'.repeat(9_000)}`,
+      };
+      response.writeHead(429, { 'Retry-After': '7200' }).end(JSON.stringify(problem));
+    });
+    await once(server.listen(0, '127.0.0.1').unref(), 'listening');
+    cluster.agree(
+      {},
+      { directory: `https://127.0.0.1:${(server.address() as AddressInfo).port}/`, ca: pebble.ca },
+    );
+    cluster.route(host);
+    cluster.lead();
+    const { Message, WaitMs } = await cluster.failure(host).finally(() => server.close());
+    assert.match(Message, /limits the requests of this cluster: \[2J x{233}\.{3}$/);
+    assert.equal(WaitMs, 7_200_000);
+  });
+
+  it('refuses a certificate for another key', async () => {
+    const real = acmeAdapter({}, realClock);
+    const connect: Acme['connect'] = async (...args) => {
+      const session = await real.connect(...args);
+      return { ...session, finalize: (order, name) => session.finalize(order, name, real.newKey()) };
+    };
+    begin({ acme: { ...real, connect } });
+    assert.match((await cluster.failure(host)).Message, /a certificate for another key or name/);
+    assert.equal(cluster.record(host).Issued, undefined);
+  });
+
+  it('orders other names while the lookups of many names hang', async () => {
+    const hanging = [...'abcdef'].map((one) => `${one}.${host}`);
+    cluster.route(...hanging);
+    const addresses = (name: string) =>
+      new Promise<string[]>((resolve) => name === host && resolve(['127.0.0.1']));
+    begin({ resolver: { addresses, allowedIssuers: async () => [] } });
+    await cluster.hurryUntil(() => cluster.calls.length > 0);
+    await cluster.issued(host);
+  });
+
+  it('finds the CAA records of a parent name', async () => {
+    pebble.issuers.set('shoal.test', 'ca.example');
+    assert.deepEqual(await nameResolver([pebble.dnsServer]).allowedIssuers(host), ['ca.example']);
+  });
+
+  it('replaces an account and an order that the authority has forgotten, with bad nonces and valid authorizations', async () => {
+    cluster.nodeState = 'waiting';
+    begin();
+    await cluster.until(() => cluster.record(host).Order?.Challenge);
+    cluster.stop();
+    const [account] = cluster.store.list('acmeAccount');
+    await pebble.restart({ PEBBLE_AUTHZREUSE: '100', PEBBLE_WFE_NONCEREJECT: '15' });
+    cluster.nodeState = 'ready';
+    cluster.lead();
+    const first = await cluster.issued(host);
+    assert.notEqual(cluster.store.list('acmeAccount')[0]!.Private.Key, account!.Private.Key);
+    renewalIsDue();
+    cluster.lead();
+    await cluster.issued(host, first);
+    assert.deepEqual([pebble.orders, cluster.count('validate'), cluster.warnings], [2, 1, []]);
   });
 });

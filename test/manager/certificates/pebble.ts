@@ -4,12 +4,13 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import http from 'node:http';
-import { type AddressInfo, connect, createServer } from 'node:net';
+import { type AddressInfo, connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import dns from 'dns-packet';
 import { realRandom } from '../../../cli/runtime.ts';
 import { makeAuthority, makeRequest, signRequest } from '../../../proto/pki/x509.ts';
+import { freePort } from '../../cli/clusters/daemon.ts';
 
 const nameError = 3;
 
@@ -86,7 +87,7 @@ export class Pebble {
     const { requestPem, keyPem } = await makeRequest();
     const cert = await signRequest(requestPem, root, {
       subject: { organization: 'test', unit: 'test', commonName: 'pebble' },
-      dnsNames: ['localhost'],
+      dnsNames: ['acme.shoal.test'],
       ipAddresses: ['127.0.0.1'],
       ...validity,
       serial: realRandom.bytes(16),
@@ -121,14 +122,6 @@ export class Pebble {
     const flags = dns.RECURSION_AVAILABLE | (addresses.length > 0 || value ? 0 : nameError);
     return dns.encode({ id, type: 'response', flags, questions, answers });
   }
-}
-
-export async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  await once(server.close(), 'close');
-  return port;
 }
 
 function isListening(port: string): Promise<boolean> {

@@ -19,6 +19,7 @@ import { Store } from '../../../manager/store/store.ts';
 import type { User } from '../../../proto/objects/access.ts';
 import type { Cluster } from '../../../proto/objects/objects.ts';
 import { linkVersions } from '../../../proto/rpc/link-version.ts';
+import { testAccount, testCertificate } from '../certificates/examples.ts';
 import { testWebhook } from '../notifications/examples.ts';
 import { testUser } from './test-user.ts';
 
@@ -100,6 +101,22 @@ describe('manager/model/feature-version', () => {
     copy.restore(store.index, store.snapshot());
     assert.deepEqual(copy.find('webhook', 'name', 'ops'), store.list('webhook'));
   });
+
+  for (const change of [
+    { op: 'create', kind: 'certificate', object: testCertificate },
+    { op: 'create', kind: 'acmeAccount', object: testAccount },
+  ] as const) {
+    it(`stores the kind ${change.kind} only when it is raised`, () => {
+      const store = olderStore();
+      assert.throws(
+        () => requireFeatures(store, [change], () => [member('m2', 1)]),
+        /0\.3\.0 or newer: upgrade m2/,
+      );
+      assert.equal(apply(store, change).ok, false);
+      assert.ok(!(unpackMultiple(store.snapshot()) as unknown[]).includes(change.kind));
+      assert.ok(apply(upgraded(store), change).ok);
+    });
+  }
 
   it('admits older managers only until it is raised', () => {
     const store = olderStore();

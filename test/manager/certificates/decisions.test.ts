@@ -1,0 +1,168 @@
+/** When names are ordered, and what users are told when that fails. */
+import assert from 'node:assert/strict';
+import {
+  authorityFault,
+  type Fault,
+  type Findings,
+  noServingNode,
+  printable,
+  refusal,
+  unknownName,
+} from '../../../manager/certificates/faults.ts';
+import { failureAfter, nextStep, type Step } from '../../../manager/certificates/next-step.ts';
+import type { HostCertificate, OrderFailure } from '../../../manager/model/kinds/certificates.ts';
+import { makeNode } from '../orchestrator/world/objects.ts';
+import { testCertificate } from './examples.ts';
+
+const { Issued, Order, ...bare } = testCertificate;
+const host = bare.ID;
+const agreement = { directory: Issued.Directory, digest: 'a' };
+const minuteMs = 60_000;
+const day = (number: number) => Date.parse(Issued.NotBefore) + number * 1_440 * minuteMs;
+const iso = (ms: number) => new Date(ms).toISOString();
+const noFindings: Findings = { addresses: [], allowedIssuers: [], servers: [] };
+const refused = refusal({ type: 'connection', detail: '' }, host, noFindings);
+const failedAt = (ms: number, digest = 'a') => failureAfter(undefined, refused, digest, ms);
+
+describe('manager/certificates: the next step', () => {
+  const Own = { ...Issued, Fingerprint: '', SecretIDs: [] };
+  const order = (at: number): Step => ({ do: 'order', at });
+  const cases: [string, Partial<HostCertificate>, number, Step][] = [
+    ['orders a new name at once', {}, 1, order(day(1))],
+    ['renews after two thirds of the lifetime', { Issued }, 1, order(day(60))],
+    ['renews an expired certificate at once', { Issued }, 99, order(day(99))],
+    [
+      'replaces the certificate of another directory',
+      { Issued: { ...Issued, Directory: 'b' } },
+      1,
+      order(day(1)),
+    ],
+    ['continues an order that is early by this clock', { Issued, Order }, 59, order(day(59))],
+    [
+      'drops the order of another directory',
+      { Issued, Order: { ...Order, Directory: 'b' } },
+      1,
+      { do: 'clear' },
+    ],
+    ['drops a failure when no renewal is due', { Issued, Failure: failedAt(day(1)) }, 1, { do: 'clear' }],
+    ['orders nothing beside an own certificate', { Own }, 1, { do: 'nothing' }],
+    ['drops an order when an own certificate comes', { Own, Order }, 1, { do: 'clear' }],
+    ['waits after a failure', { Failure: failedAt(day(1)) }, 1, order(day(1) + minuteMs)],
+    ['ends the wait when the settings change', { Failure: failedAt(day(1), 'b') }, 1, order(day(1))],
+    [
+      'waits no longer after a clock that was ahead',
+      { Failure: failedAt(day(900)) },
+      1,
+      order(day(1) + minuteMs),
+    ],
+    [
+      'does not renew again and again while the clock is far ahead',
+      { Issued: { ...Issued, ReceivedAt: iso(day(900)) } },
+      900,
+      order(day(902)),
+    ],
+    [
+      'renews in time after such a clock',
+      { Issued: { ...Issued, ReceivedAt: iso(day(900)) } },
+      1,
+      order(day(60)),
+    ],
+  ];
+  for (const [title, fields, days, step] of cases) {
+    it(title, () =>
+      assert.deepEqual(
+        nextStep({ ...bare, ...fields }, { agreement, isRouted: true }, { now: day(days) }),
+        step,
+      ),
+    );
+  }
+
+  it('does nothing without the agreement, and keeps the back-off of a name without a route', () => {
+    const present = { now: day(1) };
+    assert.equal(nextStep(bare, { agreement: undefined, isRouted: true }, present).do, 'nothing');
+    const record = { ...bare, Failure: failedAt(day(1)) };
+    assert.equal(nextStep(record, { agreement, isRouted: false }, present).do, 'nothing');
+  });
+});
+
+describe('manager/certificates: the back-off', () => {
+  const waitsOf = (faults: readonly Fault[]): number[] => {
+    let failure: OrderFailure | undefined;
+    return faults.map((fault) => {
+      failure = failureAfter(failure, fault, 'a', failure ? Date.parse(failure.RetryAt) : day(1));
+      assert.equal(failure.Since, iso(day(1)));
+      return failure.WaitMs! / 1_000;
+    });
+  };
+  const outage = authorityFault({ type: 'unreachable', detail: '' }, agreement.directory);
+  const cases: [string, Fault[], number[]][] = [
+    [
+      'fails at most four validations an hour',
+      Array(8).fill(refused),
+      [60, 300, 900, 2400, 3600, 7200, 21600, 21600],
+    ],
+    [
+      'asks an unreachable authority at least every 10 minutes',
+      Array(8).fill(outage),
+      [5, 10, 20, 40, 80, 160, 320, 600],
+    ],
+    [
+      'counts validations across other failures',
+      [refused, noServingNode, unknownName(host), refused],
+      [60, 2, 6.2, 300],
+    ],
+    ['does not count an outage as a validation', [outage, outage, refused], [5, 10, 60]],
+    [
+      'follows Retry-After for up to a week',
+      [1, 1e6, 1e12].map((retryAfterMs) => ({ ...refused, retryAfterMs })),
+      [60, 1000, 604800],
+    ],
+  ];
+  for (const [title, faults, seconds] of cases) it(title, () => assert.deepEqual(waitsOf(faults), seconds));
+});
+
+describe('manager/certificates: messages', () => {
+  const servers = [
+    makeNode('up', {
+      Status: { Addr: '10.0.0.1' },
+      HostNetworks: [{ Kind: 'address', Address: '192.0.2.1/24' }],
+    }),
+    makeNode('lost', { Status: { Addr: '192.0.2.2', State: 'down' } }),
+    makeNode('idle', { Status: { Addr: '192.0.2.3' }, RouteServer: { IsServing: false, Problems: [] } }),
+  ];
+  const cases: [string, string[], RegExp][] = [
+    ['connection', ['192.0.2.1'], /on port 80 \(why\): open port 80 of the nodes/],
+    [
+      'connection',
+      ['192.0.2.1', '192.0.2.2'],
+      /192.0.2.2 is node lost, which is down.*remove 192.0.2.2 from DNS/,
+    ],
+    ['connection', ['192.0.2.3'], /node idle, which does not serve routes/],
+    [
+      'connection',
+      ['192.0.2.9', '2001:db8::1'],
+      /AAAA record 2001:db8::1.*correct or remove the AAAA record/,
+    ],
+    [
+      'unauthorized',
+      ['192.0.2.9'],
+      /wrong answer.*192.0.2.9 is no address of a node.*point the name to a node/,
+    ],
+    ['dns', [], /can't resolve shop.example.com.*public DNS/],
+    ['caa', [], /they allow only "ca.example".*add a CAA record/],
+    ['rateLimited', [], /rate limit for shop.example.com.*wait/],
+    ['rejectedIdentifier', [], /issues no certificate.*--route-certificate/],
+    ['badCSR', [], /did not complete the order for shop.example.com \(why\)/],
+  ];
+  for (const [type, addresses, expected] of cases) {
+    it(`explains the error ${type} with the addresses [${addresses}]`, () => {
+      const findings = { addresses, allowedIssuers: ['ca.example'], servers };
+      const { Message, Remedy } = refusal({ type, detail: 'why' }, host, findings);
+      assert.match(`${Message}: ${Remedy}`, expected);
+    });
+  }
+
+  it('removes control characters and changes of the writing direction', () => {
+    assert.equal(printable('a\x1b\x07\r\nb\u202e\u009bc\u2028'), 'a b c');
+  });
+});
