@@ -2,10 +2,13 @@
 import type { Command } from 'commander';
 import { spanOf } from '../../../proto/problems/shared-rules.ts';
 import { certificateText, type ListedRoute, type RouteList } from '../../../proto/routes/listing.ts';
+import { parseRouteName } from '../../../proto/routes/route.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, collect, filterQuery, listOptions } from '../../client/command-context.ts';
 import { requireRoutes } from '../../flags/route-flags.ts';
-import { type Column, type ListOptions, printList, printNote } from '../../output/output.ts';
+import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
 import { naturalOrder } from '../../output/value-text.ts';
+import { printNewRoutes } from './new-routes.ts';
 import { certificateNotes, nodeNotes } from './route-notes.ts';
 
 export function addRouteCommands(program: Command, context: Context): void {
@@ -19,16 +22,38 @@ export function addRouteCommands(program: Command, context: Context): void {
       collect,
     )
     .action((flags: ListOptions & { filter?: string[] }) => list(context, flags));
+  route
+    .command('retry')
+    .description('repeat the failed order of a certificate now')
+    .argument('<host>')
+    .option('-d, --detach', 'exit without waiting for the certificate')
+    .action((host: string, flags: { detach?: boolean }) => retry(context, host, flags));
+}
+
+function readRoutes(context: Context, filter?: string[]): Promise<RouteList> {
+  const client = context.client();
+  return client.get<RouteList>('/swarm/routes', { filters: filterQuery(filter) }).catch(async (error) => {
+    await requireRoutes(client);
+    throw error;
+  });
+}
+
+async function retry(context: Context, text: string, flags: { detach?: boolean }): Promise<void> {
+  // People copy the address from `route ls`.
+  const parsed = parseRouteName(text.replace(/^https?:\/\//, ''));
+  if ('fault' in parsed) throw new ShoalError('invalid-argument', `${JSON.stringify(text)} ${parsed.fault}`);
+  const { host } = parsed;
+  const routes = (await readRoutes(context)).Routes.filter(({ Host }) => Host === host);
+  const [route] = routes;
+  if (!route) throw new ShoalError('not-found', `no service has a route for ${host}: see "shoal route ls"`);
+  await context.client().post(`/services/${route.ServiceID}/routes/retry`, undefined, { host });
+  print(host);
+  if (route.Certificate.State === 'ready') printNote(`${host} has a certificate, and no order has failed`);
+  await printNewRoutes(context, routes.map(nameOf), flags);
 }
 
 async function list(context: Context, flags: ListOptions & { filter?: string[] }): Promise<void> {
-  const client = context.client();
-  const listed = await client
-    .get<RouteList>('/swarm/routes', { filters: filterQuery(flags.filter) })
-    .catch(async (error) => {
-      await requireRoutes(client);
-      throw error;
-    });
+  const listed = await readRoutes(context, flags.filter);
   const routes = listed.Routes.toSorted((a, b) => naturalOrder(nameOf(a), nameOf(b)));
   const nowMs = context.clock.now();
   printList(routes, routeColumns(nowMs), nameOf, flags);

@@ -84,6 +84,7 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'POST /services/:id/remove/plan': 'deploy',
   'POST /services/:id/rollback': 'deploy',
   'POST /services/:id/rollback/plan': 'deploy',
+  'POST /services/:id/routes/retry': 'deploy',
   'POST /services/:id/update': 'deploy',
   'DELETE /services/:id': 'deploy',
 

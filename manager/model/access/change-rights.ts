@@ -16,6 +16,7 @@ import {
 import type { Change } from '../change.ts';
 import { imagesFor, revisionsWith } from '../images/image-use.ts';
 import { networkOfTarget } from '../networks/network-attachment.ts';
+import { isRetry } from '../routes/certificate-retry.ts';
 import { withoutNumber } from '../services/config-secret-versions.ts';
 import { referencesOf } from '../services/object-references.ts';
 import { type AnyObject, type Kind, nameOf, tables } from '../tables.ts';
@@ -88,6 +89,12 @@ function refusalOfChange(
 ): string | undefined {
   const { kind } = change;
   if (caller.Role === 'view') return needsRole(caller, `changing a ${kind}`, 'deploy');
+  if (isRetry(change)) {
+    const refusals = view
+      .find('service', 'routeHost', change.id)
+      .map((object) => refusalOfChange(view, caller, { op: 'update', kind: 'service', object }, all));
+    if (refusals.length > 0) return refusals.includes(undefined) ? undefined : refusals[0];
+  }
   if (!tables[kind].access.stackOf) return needsRole(caller, `changing a ${kind}`, 'admin');
   const { before, after } = statesOf(view, change);
   // Both, so that a label moves nothing into the caller's stacks or out of them.

@@ -75,7 +75,7 @@ export const certificate: StoredKind<HostCertificate> = {
   uniqueName: true,
   access: { seenBy: 'view', stackOf: false, redacted: (object) => ({ ...object, Private: {} }) },
   events: false,
-  audit: false,
+  audit: () => [],
 };
 
 /** The cluster's account with one authority. */

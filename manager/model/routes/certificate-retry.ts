@@ -9,3 +9,9 @@ export function retryChanges(view: Pick<View, 'get'>, host: string): Change[] {
   if (view.get('certificate', id)?.Failure === undefined) return [];
   return [{ op: 'merge', kind: 'certificate', id, fields: { Failure: undefined } }];
 }
+
+/** Whether the change is one of `retryChanges`, which is all that users who are no admins may do to a certificate. */
+export function isRetry(change: Change): change is Extract<Change, { op: 'merge'; kind: 'certificate' }> {
+  if (change.op !== 'merge' || change.kind !== 'certificate') return false;
+  return Object.entries(change.fields).every(([field, value]) => field === 'Failure' && value === undefined);
+}

@@ -1,6 +1,12 @@
-/** GET /swarm/routes: the host names of services, their certificates, and the nodes that serve. Not part of Docker's API. */
+/**
+ * GET /swarm/routes: the host names of services, their certificates, and the nodes that serve; and the request to repeat
+ * a failed order. Not part of Docker's API.
+ */
 import { Router } from 'express';
 import type { RouteList } from '../../../../proto/routes/listing.ts';
+import { routesOf } from '../../../../proto/routes/route.ts';
+import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { retryChanges } from '../../../model/routes/certificate-retry.ts';
 import { listedRoutesOf, routeNodes } from '../../../model/routes/route-listing.ts';
 import type { ApiHost } from '../../api-host.ts';
 import {
@@ -11,7 +17,8 @@ import {
   readFilters,
   wordsOf,
 } from '../../http/filters.ts';
-import { managedCluster } from '../../http/request.ts';
+import { lookup } from '../../http/lookup.ts';
+import { managedCluster, pathOf, query } from '../../http/request.ts';
 
 export function routeListRoutes(host: ApiHost): Router {
   const routes = Router();
@@ -29,6 +36,19 @@ export function routeListRoutes(host: ApiHost): Router {
       .filter(({ Certificate }) => states.length === 0 || states.includes(Certificate.State));
     const answer: RouteList = { Routes, Nodes: services.length > 0 ? routeNodes(store) : [] };
     response.json(answer);
+  });
+  routes.post('/services/:id/routes/retry', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    const { Spec } = lookup(cluster.store, 'service', pathOf(request, 'id'));
+    const name = query(request, 'host');
+    if (!routesOf(Spec.Labels).some((route) => route.host === name))
+      throw new ShoalError(
+        'not-found',
+        `service ${Spec.Name} has no route for the host ${JSON.stringify(name)}`,
+      );
+    const changes = retryChanges(cluster.store, name);
+    if (changes.length > 0) await cluster.propose(changes);
+    response.status(204).end();
   });
   return routes;
 }
