@@ -8,6 +8,7 @@ import type { Problem } from '../proto/api/problems.ts';
 import type { DataPlaneMetrics } from '../proto/networks/data-plane.ts';
 import { taskStates } from '../proto/objects/task-state.ts';
 import type { Clock } from '../proto/runtime/runtime.ts';
+import { certificateGauges } from './model/routes/certificate-figures.ts';
 import { kinds } from './model/tables.ts';
 import { backupStatuses } from './model/volumes/backup-status.ts';
 import type { RaftStatus } from './raft/raft-node.ts';
@@ -89,6 +90,7 @@ export function createMetrics(source: MetricsSource, clock: Clock): Metrics {
   addRaftGauges(registry, source);
   addObjectGauges(registry, source);
   addServiceGauges(registry, () => source.store(), clock);
+  addCertificateGauges(registry, source);
   addProblemGauge(registry, source);
   addClockGauge(registry, source);
   addBackupGauges(registry, source, clock);
@@ -252,6 +254,22 @@ function addClockGauge(registry: Registry, source: MetricsSource): void {
       }
     },
   });
+}
+
+function addCertificateGauges(registry: Registry, source: MetricsSource): void {
+  for (const { name, help, read } of certificateGauges) {
+    new Gauge({
+      name,
+      help,
+      labelNames: ['host'],
+      registers: [registry],
+      collect() {
+        this.reset();
+        const store = source.store();
+        for (const { host, value } of store ? read(store) : []) this.set({ host }, value);
+      },
+    });
+  }
 }
 
 /** The series of the cluster's own backup have an empty label `volume`. */

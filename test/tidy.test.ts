@@ -137,7 +137,7 @@ function mayImport(from: string, to: string): boolean {
 const pureFiles = [
   /^proto\/(compose|networks|objects|options|problems|routes)\//,
   /^manager\/problems\/(?!problem-list)/,
-  /\/maintenance\/(cleanup-rules|firewall-listings|needed-images|network-probe-plan|port-paths)\.ts$/,
+  /\/maintenance\/(cleanup-rules|closed-ports|route-ports|firewall-listings|needed-images|network-probe-plan|port-paths)\.ts$/,
   /^manager\/(raft\/core|model|orchestrator|scheduler|allocator|stack)\//,
   /^manager\/api\/access\/(route-rights|authentication|target-check|filtered-store)\.ts$/,
   /\/volumes\/(operations\/(cleanup-plan|move-targets)|backups\/backup-(scheduler|figures)|archive-plan|restore-plan|copy-names|intents|compose\/image-nodes)\.ts$/,

@@ -1,5 +1,7 @@
 /** Finds what can stop the traffic of tasks in the listings of iptables and nftables. Pure. */
 import type { DroppingChain, HostFirewall } from '../../proto/objects/host-checks.ts';
+import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
+import { iptablesTable, isClosed, type Table } from './closed-ports.ts';
 
 export interface FirewallListings {
   /** `iptables -S -v`. */
@@ -30,7 +32,16 @@ export function foreignTables(listing: string): string[] {
 export function firewallOf(listings: FirewallListings): HostFirewall {
   const { filter, tables } = listings;
   const firewalld = tables.get(firewalldTable);
+  const inputTables = [
+    iptablesTable(filter),
+    ...[...tables]
+      .filter(([table]) => !table.startsWith('ip6 '))
+      .map(([table, listing]) => nftTable(table, listing)),
+  ];
   return {
+    PortsWithoutRule: [httpPort, httpsPort].filter((port) =>
+      inputTables.some((table) => isClosed(table, port)),
+    ),
     // The chains of ufw stay after `ufw disable`, but they are empty.
     HasUfw: /^-A ufw-before-input /m.test(filter),
     Firewalld: firewalld?.includes('hook input')
@@ -56,6 +67,21 @@ function chainsOf(listing: string): { name: string; lines: string[] }[] {
         .split('\n')
         .map((line) => line.trim()),
     }),
+  );
+}
+
+function nftTable(table: string, listing: string): Table {
+  const dropping = droppingChains(table, listing).filter(({ Hook }) => Hook === 'input');
+  return new Map(
+    chainsOf(listing).map(({ name, lines }) => [
+      name,
+      {
+        rules: lines
+          .filter((line) => !line.startsWith('type '))
+          .map((line) => line.replace(/ comment ".*"/, '')),
+        dropsInput: dropping.some(({ Name }) => Name === `${table} ${name}`),
+      },
+    ]),
   );
 }
 

@@ -13,29 +13,32 @@ export interface Cause {
 
 const inNftablesConf = 'add the same to /etc/nftables.conf, so that it survives a reboot';
 
-/** The command that lets `sources` reach a port of the host, for the firewall that the host has. */
+/** The command that lets `sources`, or without them everyone, reach a port of the host, for the firewall that the host has. */
 export function openPortCommand(
   firewall: HostFirewall | undefined,
-  { Address, Port, Protocol }: PortPath,
-  sources: readonly string[],
+  { Address, Port, Protocol }: Pick<PortPath, 'Address' | 'Port' | 'Protocol'>,
+  sources?: readonly string[],
 ): string {
   const isIpv6 = Address.includes(':');
   const family = isIpv6 ? 'ip6' : 'ip';
+  const from = sources ? `${family} saddr { ${sources.join(', ')} } ` : '';
   const commands = [
     ...chainsAt(firewall, 'input', family).map((chain) =>
-      insert(chain, `${family} saddr { ${sources.join(', ')} } ${Protocol} dport ${Port} accept`),
+      insert(chain, `${from}${Protocol} dport ${Port} accept`),
     ),
     ...(firewall?.Firewalld
       ? ['', '--permanent '].map((flag) => `firewall-cmd ${flag}--add-port=${Port}/${Protocol}`)
       : []),
     ...(firewall?.HasUfw
-      ? sources.map((source) => `ufw allow proto ${Protocol} from ${source} to any port ${Port}`)
+      ? (sources?.map((source) => `ufw allow proto ${Protocol} from ${source} to any port ${Port}`) ?? [
+          `ufw allow ${Port}/${Protocol}`,
+        ])
       : []),
   ];
   const program = isIpv6 ? 'ip6tables' : 'iptables';
   return (
     commands.join(' && ') ||
-    `${program} -I INPUT -p ${Protocol} --dport ${Port} -s ${sources.join(',')} -j ACCEPT`
+    `${program} -I INPUT -p ${Protocol} --dport ${Port}${sources ? ` -s ${sources.join(',')}` : ''} -j ACCEPT`
   );
 }
 

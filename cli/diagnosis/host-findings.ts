@@ -22,6 +22,7 @@ const portUses: Readonly<Record<PortPath['Use'], string>> = {
   gossip: 'networks of stock engines',
   vxlan: 'vxlan, for networks',
   wireguard: 'WireGuard, for encrypted networks',
+  routes: 'routes',
 };
 
 export function hostFindings(nodes: readonly ListedNode[], checks: HostChecks): Finding[] {
@@ -37,6 +38,7 @@ export function hostFindings(nodes: readonly ListedNode[], checks: HostChecks): 
       if (!node) return [];
       return [
         ...errorFindings(nodeName(node), host),
+        ...routePortFindings(node, host),
         ...clockFindings(nodeName(node), host, reference),
         ...(host.Disks ?? []).flatMap((disk) => diskFindings(node, disk, checks.HasCleanupPolicy)),
         ...unmeasuredDiskFindings(nodeName(node), host),
@@ -70,6 +72,23 @@ function portFindings({ BlockedPorts, Hosts }: HostChecks, names: ReadonlyMap<st
       ].join('\n'),
     };
   });
+}
+
+function routePortFindings(node: ListedNode, { ClosedRoutePorts = [], Firewall }: HostCheck): Finding[] {
+  if (ClosedRoutePorts.length === 0) return [];
+  const where = nodeName(node);
+  const isByRules = ClosedRoutePorts.every((port) => Firewall?.PortsWithoutRule?.includes(port));
+  const ports = ClosedRoutePorts.map((port) => `${port}/tcp`).join(' and ');
+  const commands = ClosedRoutePorts.map((Port) =>
+    openPortCommand(Firewall, { Address: node.Status.Addr, Port, Protocol: 'tcp' }),
+  );
+  return [
+    {
+      where,
+      what: `it serves routes, but ${isByRules ? 'its firewall closes' : 'another node can’t reach'} ${ports}`,
+      remedy: `on ${where}: ${commands.join(' && ')}\nallow it permanently in the firewalls of this host and of your provider`,
+    },
+  ];
 }
 
 type ClockReading = NonNullable<HostCheck['Clock']>;

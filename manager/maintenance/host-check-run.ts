@@ -14,6 +14,7 @@ import { backdateMs } from '../ca/root.ts';
 import type { View } from '../model/view.ts';
 import { type AskHost, NetworkCheckRun } from './network-check-run.ts';
 import { portPaths } from './port-paths.ts';
+import { closedRoutePorts, routePaths } from './route-ports.ts';
 
 const nodesAtATime = 200;
 
@@ -43,21 +44,26 @@ export class HostCheckRun {
     const networks = new NetworkCheckRun(this.#store, this.#clock, this.#ask, (ids, work) =>
       this.#onEach(ids, work),
     );
-    const [BlockedPorts, FailedProbes] = await Promise.all([
-      this.#blocked(portPaths(this.#store, testers)),
+    const toRoutes = routePaths(testers);
+    const [blocked, FailedProbes] = await Promise.all([
+      this.#blocked([...portPaths(this.#store, testers), ...toRoutes]),
       networks.run(testers),
     ]);
+    const blockedRoutes = blocked.filter(({ Use }) => Use === 'routes');
     const { Spec, TLSInfo, DataPathPort } = this.#store.cluster()!;
     return {
       NowMs: this.#clock.now(),
       RootExpiresMs: Date.parse(readCertificates(TLSInfo.TrustRoot)[0]!.validTo),
       HasCleanupPolicy: Object.values(cleanupPolicyOf(Spec)).some(Boolean),
-      Hosts: nodes.map(({ ID, Private }) => ({
-        ...(hosts.get(ID) ?? { NodeID: ID, Certificate: lifetimeOf(Private.Certificate?.Pem) }),
-        ...networks.resultOf(ID),
-        Error: this.#errors.get(ID),
-      })),
-      BlockedPorts,
+      Hosts: nodes.map(({ ID, Private }) => {
+        const host = {
+          ...(hosts.get(ID) ?? { NodeID: ID, Certificate: lifetimeOf(Private.Certificate?.Pem) }),
+          ...networks.resultOf(ID),
+          Error: this.#errors.get(ID),
+        };
+        return { ...host, ClosedRoutePorts: closedRoutePorts(this.#store, host, toRoutes, blockedRoutes) };
+      }),
+      BlockedPorts: blocked.filter(({ Use }) => Use !== 'routes'),
       DataPathPort,
       FailedProbes,
     };

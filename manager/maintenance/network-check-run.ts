@@ -64,7 +64,9 @@ export class NetworkCheckRun {
         hasCapability(node.Description.Engine.Labels, 'network-probes') && dataPlaneOf(node).kind === 'vxlan',
     );
     this.#plan = planProbes(store, senders);
-    const before = await this.#readFirewalls();
+    const servers = nodes.filter(({ RouteServer }) => RouteServer?.IsServing).map(({ ID }) => ID);
+    const examined = [...new Set([...this.#plan.keys(), ...servers])];
+    const before = await this.#readFirewalls(examined);
     const first = await this.#round(this.#plan, firstTimeoutMs);
     const isDoubtful = (probe: PlannedProbe) => {
       const result = first.get(probe);
@@ -79,7 +81,7 @@ export class NetworkCheckRun {
     }
     await delay(this.#clock, pauseMs);
     const second = await this.#round(again, secondTimeoutMs);
-    this.#firewalls = withMatchesSince(before, await this.#readFirewalls());
+    this.#firewalls = withMatchesSince(before, await this.#readFirewalls(examined));
     await this.#findGoneTasks(second);
     return [...second].flatMap(([probe, result]) => {
       const { task } = probe.source;
@@ -103,9 +105,9 @@ export class NetworkCheckRun {
     };
   }
 
-  async #readFirewalls(): Promise<Map<NodeId, HostFirewall>> {
+  async #readFirewalls(ids: readonly NodeId[]): Promise<Map<NodeId, HostFirewall>> {
     const firewalls = new Map<NodeId, HostFirewall>();
-    await this.#onEach([...this.#plan.keys()], async (id) => {
+    await this.#onEach(ids, async (id) => {
       const { firewall_json } = await this.#ask(id, { read_firewall: true });
       if (firewall_json) firewalls.set(id, JSON.parse(firewall_json) as HostFirewall);
     });

@@ -38,7 +38,7 @@ function clusterPath(from: ClusterNode, to: ClusterNode): PortPath {
   return tcpPath(from, to, host, port, 'cluster');
 }
 
-function tcpPath(
+export function tcpPath(
   from: ClusterNode,
   to: ClusterNode,
   Address: string,

@@ -3,6 +3,7 @@
 import type { NetworkId, NodeId, SecretId, ServiceId, TaskId } from '../objects/ids.ts';
 import type * as objects from '../objects/objects.ts';
 import type { DesiredState, TaskState } from '../objects/task-state.ts';
+import type { ListedRoute } from '../routes/listing.ts';
 import type { AddressedPort } from '../syntax/port-syntax.ts';
 import type { Problem } from './problems.ts';
 
@@ -29,6 +30,8 @@ export interface ServiceRow {
   /** Tasks that are to run; for a job, to complete. */
   Desired: number;
   Ports: AddressedPort[];
+  /** Absent without routes. */
+  Routes?: ListedRoute[];
   Networks: string[];
   Secrets: SecretId[];
   Update: (Pick<objects.UpdateStatus, 'State' | 'Message'> & { Done: number }) | undefined;

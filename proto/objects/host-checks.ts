@@ -26,6 +26,8 @@ export interface HostCheck {
   readonly Firewall?: HostFirewall | undefined;
   /** Networks with tasks on this node whose connections to the outside don't get the host's address. */
   readonly NetworksWithoutNat?: readonly string[] | undefined;
+  /** Those of 80 and 443 that clients can't reach, if the node serves routes. They are not in BlockedPorts. */
+  readonly ClosedRoutePorts?: readonly number[] | undefined;
   /** Why a probe from a task of this node could not be sent. */
   readonly ProbeError?: string | undefined;
 }
@@ -47,7 +49,7 @@ export interface PortPath {
   readonly Address: string;
   readonly Port: number;
   readonly Protocol: 'tcp' | 'udp';
-  readonly Use: 'cluster' | 'gossip' | 'vxlan' | 'wireguard';
+  readonly Use: 'cluster' | 'gossip' | 'vxlan' | 'wireguard' | 'routes';
 }
 
 /** A DNS query or a connection from a task that failed twice in a row. */
@@ -65,6 +67,8 @@ export interface FailedProbe {
 /** The parts of a host's firewall that can stop the traffic of tasks. */
 export interface HostFirewall {
   readonly HasUfw: boolean;
+  /** Those of 80 and 443 that it closes, and that no rule opens for other networks. */
+  readonly PortsWithoutRule?: readonly number[];
   /** Present while firewalld runs. Bridges: those of the cluster's networks that are in one of its zones; HasTunnels: the WireGuard tunnels are. */
   readonly Firewalld?: { readonly Bridges: readonly string[]; readonly HasTunnels: boolean } | undefined;
   readonly DroppingChains: readonly DroppingChain[];

@@ -12,6 +12,7 @@ import { Audit } from './views/audit.tsx';
 import { Configs, Networks, Secrets } from './views/networks-secrets.tsx';
 import { Nodes, NodeView } from './views/nodes.tsx';
 import { Overview } from './views/overview.tsx';
+import { Routes } from './views/routes.tsx';
 import { Jobs, Services, ServiceView } from './views/services.tsx';
 import { Stacks, StackView } from './views/stacks.tsx';
 import { Tasks, TaskView } from './views/tasks.tsx';
@@ -32,6 +33,7 @@ const sections: readonly Section[] = [
   { path: 'jobs', title: 'Jobs', List: Jobs },
   { path: 'tasks', title: 'Tasks', List: Tasks, One: TaskView },
   { path: 'nodes', title: 'Nodes', List: Nodes, One: NodeView },
+  { path: 'routes', title: 'Routes', List: Routes },
   { path: 'networks', title: 'Networks', List: Networks },
   { path: 'volumes', title: 'Volumes', List: Volumes, One: VolumeView },
   { path: 'secrets', title: 'Secrets', List: Secrets, isOffered: mayDeploy },

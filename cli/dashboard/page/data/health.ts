@@ -25,6 +25,7 @@ const problemWords: Partial<Record<ProblemKind, string>> = {
   volume: 'volume problem',
   engine: 'engine problem',
   network: 'network problem',
+  route: 'route problem',
   clock: 'clock problem',
   certificate: 'certificate problem',
   configuration: 'configuration problem',

@@ -15,6 +15,7 @@ import { ProblemList } from '../parts/problem-list.tsx';
 import { type Column, healthColumn, linkColumn, Table, timeColumn } from '../parts/table.tsx';
 import { resources, UsageOf, useUsage } from '../parts/usage.tsx';
 import { History, Runs } from './history.tsx';
+import { RoutesOf } from './routes.tsx';
 import { EndedTasks, TaskTable } from './tasks.tsx';
 import { VolumesOf } from './volumes.tsx';
 
@@ -113,6 +114,7 @@ export function ServiceView({ name }: { name: string }) {
           'Last update': !isUpdating && readable(Update?.Message ?? ''),
         }}
       />
+      {service.Routes && <RoutesOf rows={service.Routes} />}
       <Tabs
         of={{
           Runs: Cron && <Runs {...service} />,

@@ -38,7 +38,13 @@ export class ChangedRows {
       const affectsTasks = kind === 'node' || (kind === 'service' && op === 'create');
       const tasks = kind === 'task' ? [object] : affectsTasks ? this.#view.find('task', kind, object.ID) : [];
       for (const { ID, ServiceID } of tasks) this.#outdated.set(ID, 'task').set(ServiceID, 'service');
+      if (kind === 'certificate') this.#noteServices('routeHost', object.ID);
+      if (kind === 'cluster') this.#noteServices('routes', 'true');
     }
+  }
+
+  #noteServices(index: string, key: string): void {
+    for (const { ID } of this.#view.find('service', index, key)) this.#outdated.set(ID, 'service');
   }
 
   /** Looks at one batch of the reasons, those first that were not looked at for the longest time. */

@@ -12,6 +12,8 @@ import {
 } from '../../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../../proto/objects/task-state.ts';
 import { cronOptions } from '../../../../proto/options/service-options.ts';
+import { hasRoutes } from '../../../../proto/routes/route.ts';
+import { listedRoutesOf } from '../../../model/routes/route-listing.ts';
 import { dirtyTest } from '../../../model/services/dirty-task.ts';
 import { type IdOf, modeName, type ObjectOf } from '../../../model/tables.ts';
 import { reasonOf } from '../../../model/task-reason.ts';
@@ -84,6 +86,7 @@ function serviceRow(service: Service, view: View, now: number) {
     Completed: status.CompletedTasks,
     Desired: completions,
     Ports: addressedPorts(service),
+    ...(hasRoutes(Spec) && { Routes: listedRoutesOf(view, service) }),
     Networks: [
       ...new Set([
         ...Networks.map(({ Target }) => Target),

@@ -1,0 +1,88 @@
+/** The ports of routes, from the leader's check of the hosts to the findings of doctor. */
+import assert from 'node:assert/strict';
+import { hostFindings } from '../../../cli/diagnosis/host-findings.ts';
+import { closedRoutePorts, routePaths } from '../../../manager/maintenance/route-ports.ts';
+import { createMetrics } from '../../../manager/metrics.ts';
+import type { HostFirewall } from '../../../proto/objects/host-checks.ts';
+import { RoutedCluster, serving } from './routed-cluster.ts';
+
+describe('routes in doctor and metrics', () => {
+  let cluster: RoutedCluster;
+
+  before(async () => {
+    cluster = await RoutedCluster.start();
+    cluster.node('h1', { RouteServer: serving });
+  });
+  after(() => cluster.stacks.close());
+
+  function found(firewall: Partial<HostFirewall>, blockedPorts: readonly number[]): string {
+    const { store } = cluster.host;
+    const nodes = store.list('node');
+    const paths = routePaths(nodes);
+    const blocked = paths.filter(({ Port }) => blockedPorts.includes(Port));
+    const Hosts = nodes.map(({ ID }) => {
+      const host = {
+        NodeID: ID,
+        Firewall: { HasUfw: false, DroppingChains: [], UserRules: [], ...firewall },
+      };
+      return { ...host, ClosedRoutePorts: closedRoutePorts(store, host, paths, blocked) };
+    });
+    return hostFindings(nodes, {
+      NowMs: 0,
+      RootExpiresMs: Infinity,
+      HasCleanupPolicy: false,
+      Hosts,
+      BlockedPorts: [],
+    })
+      .map(({ where, what, remedy }) => `${where}: ${what}\n${remedy}`)
+      .join('\n');
+  }
+
+  it('finds a closed port of a serving node, with the command for its firewall', () => {
+    const chain = {
+      Name: 'inet filter input',
+      Hook: 'input',
+      AcceptsBridges: true,
+      AcceptsTunnels: true,
+    } as const;
+    assert.equal(found({}, []), '');
+    assert.match(
+      found({ HasUfw: true, PortsWithoutRule: [80, 443] }, []),
+      /^h1: it serves routes, but its firewall closes 80\/tcp and 443\/tcp\non h1: ufw allow 80\/tcp && ufw allow 443\/tcp\n[^\n]+$/,
+    );
+    assert.match(
+      found({ DroppingChains: [chain] }, [443]),
+      /another node can’t reach 443\/tcp\non h1: nft 'insert rule inet filter input tcp dport 443 accept'\n/,
+    );
+    assert.match(
+      found({ Firewalld: { Bridges: [], HasTunnels: false } }, [80]),
+      /firewall-cmd --permanent --add-port=80\/tcp\n/,
+    );
+    assert.match(found({}, [80]), /iptables -I INPUT -p tcp --dport 80 -j ACCEPT\n/);
+  });
+
+  it('accepts a firewall that lets only trusted proxies in', async () => {
+    assert.equal((await cluster.shoal('swarm', 'update', '--route-trusted-proxies', '10.0.0.9')).status, 0);
+    assert.equal(found({ PortsWithoutRule: [] }, [80, 443]) + found({ PortsWithoutRule: [80] }, []), '');
+    assert.match(found({ PortsWithoutRule: [80] }, [80, 443]), /closes 80\/tcp\n/);
+  });
+
+  it('exports the expiry and the failure of each routed host name', async () => {
+    cluster.agree();
+    await cluster.service('web', 'a.test=80,b.test=80');
+    const issued = cluster.issued(60);
+    for (const host of ['a.test', 'unrouted.test']) cluster.certificate(host, issued);
+    cluster.certificate('b.test', cluster.failure());
+    const { store, clock } = cluster.host;
+    const nothing = () => undefined;
+    const { registry } = createMetrics(
+      { store: () => store, raft: nothing, networks: nothing, node: nothing },
+      clock,
+    );
+    assert.deepEqual((await registry.metrics()).match(/^shoal_route_certificate.*/gm), [
+      `shoal_route_certificate_expiry_timestamp_seconds{host="a.test"} ${Date.parse(issued.Issued.NotAfter) / 1000}`,
+      'shoal_route_certificate_failing{host="a.test"} 0',
+      'shoal_route_certificate_failing{host="b.test"} 1',
+    ]);
+  });
+});
