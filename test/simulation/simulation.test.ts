@@ -1,7 +1,9 @@
 /** Runs simulated clusters with faults, from a number of seeds. `npm run simulate` runs more of them. */
+
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
+import { fileURLToPath } from 'node:url';
 import { type RunReport, runSeed } from './run.ts';
 
 /**
@@ -103,5 +105,19 @@ describe('simulation', () => {
     }
     const [one, other] = [await runSeed({ seed: 3 }), await runSeed({ seed: 4 })];
     assert.notEqual(one.hash, other.hash);
+  });
+
+  it('a seed gives the same events in a new process and after another seed', async () => {
+    // This seed damages a file that it chooses among all files of a manager, so it notices what a disk gained or lacks.
+    const seed = 49396322;
+    const script = fileURLToPath(new URL('../simulate.js', import.meta.url));
+    const { stdout } = spawnSync(process.execPath, [script, '--seed', String(seed)], { encoding: 'utf8' });
+    await runSeed({ seed: 1, volumes: true });
+    const lines: string[] = [];
+    const { hash } = await runSeed({ seed, show: (line) => lines.push(line) });
+    assert.equal(
+      stdout,
+      `${lines.join('\n')}\nseed ${seed}: no invariant was violated, event hash ${hash}\n`,
+    );
   });
 });

@@ -7,7 +7,11 @@ import { seededRandom } from '../../simulation/effects/random.ts';
 
 export const self: Member = { raftId: 7, nodeId: 'node-7', address: '10.0.0.7:2377' };
 
-export const testKeys: DataKeys = { current: 0, keys: new Map([[0, new Uint8Array(32).fill(9)]]) };
+/** Frozen, because all tests of a process share it. */
+export const testKeys: DataKeys = Object.freeze({
+  current: 0,
+  keys: new Map([[0, new Uint8Array(32).fill(9)]]),
+});
 
 export function testSealer(seed = 1): Sealer {
   return createSealer(testKeys, seededRandom(seed));

@@ -116,6 +116,8 @@ export class Machine {
   readonly #journal = new MemoryTaskStore();
   readonly #files = new MemoryTaskFiles();
   readonly #certificates = new MemoryFiles();
+  /** A copy, because a manager changes its keys when the feature version rises. */
+  #dataKeys = structuredClone(testKeys);
   #keys = 0;
   #starts = 0;
 
@@ -173,7 +175,7 @@ export class Machine {
         start,
         ...(firstChanges ? { firstChanges } : {}),
         disk,
-        dataKeys: testKeys,
+        dataKeys: this.#dataKeys,
         transport: plant?.transport?.(transport, this) ?? transport,
         clock: plant?.managerClock?.(process) ?? process,
         random,
@@ -265,6 +267,7 @@ export class Machine {
   async wipe(): Promise<void> {
     this.killManager();
     for (const name of await this.disk.list()) await this.disk.remove(name);
+    this.#dataKeys = structuredClone(testKeys);
     this.hasLog = false;
     this.#hasRun = false;
     this.damage = undefined;

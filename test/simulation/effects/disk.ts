@@ -84,7 +84,8 @@ export class SimulatedDisk implements Disk {
 
   /** Flips one bit of a file. */
   flipBit(name: string, byteOffset: number, bit = 0): void {
-    const data = this.contents(name).slice();
+    // Not slice(), which does not copy a Buffer.
+    const data = new Uint8Array(this.contents(name));
     data[byteOffset] = (data[byteOffset] ?? 0) ^ (1 << bit);
     this.#files.set(name, data);
   }
@@ -98,7 +99,7 @@ export class SimulatedDisk implements Disk {
 
   /** Adds a file that has been durable for long. */
   place(name: string, data: Uint8Array): void {
-    this.#files.set(name, data.slice());
+    this.#files.set(name, new Uint8Array(data));
   }
 
   async list(): Promise<readonly string[]> {
