@@ -36,6 +36,7 @@ import {
 
 /** How long a validation waits for slow nodes. */
 const nodesWaitMs = 10_000;
+const firstNodeWaitMs = 3_000;
 const nodesPollMs = 50;
 /** How long the authority may take to validate and to issue, before the order is continued later. */
 const authorityWaitMs = 90_000;
@@ -92,9 +93,14 @@ export class OrderAttempt {
     const { progress, resolver } = this.#options;
     if (isPrivateName(this.#settings, this.#host)) return privateName(this.#host);
     const { Order, Failure } = this.#record();
-    const { ready, waiting } = progress(Order?.Challenge?.Token ?? '');
-    const hasWaited = Order?.Challenge !== undefined && Failure?.Kind === 'nodes';
-    if (ready.length === 0 && (waiting.length === 0 || hasWaited)) return noServingNode;
+    const hasWaited = Failure?.Kind === 'nodes';
+    const mayAnswer = (): boolean => {
+      const { ready, waiting } = progress(Order?.Challenge?.Token ?? '');
+      return ready.length > 0 || (waiting.length > 0 && !(hasWaited && Order?.Challenge));
+    };
+    // The first route's HAProxy may still be starting, which is no failure to show to the user.
+    await this.#waitFor(mayAnswer, hasWaited ? 0 : firstNodeWaitMs);
+    if (!mayAnswer()) return noServingNode;
     const addresses = await resolver.addresses(this.#host);
     this.#addresses = addresses ?? [];
     return addresses?.length === 0 ? unknownName(this.#host) : undefined;
@@ -161,14 +167,12 @@ export class OrderAttempt {
 
   /** Asks for the validation once the nodes answer the challenge. False when none of them does. */
   async #validate(session: Session, challenge: Challenge): Promise<boolean> {
-    const { clock, progress } = this.#options;
+    const { progress } = this.#options;
     const { token: Token, keyAuthorization: KeyAuthorization } = challenge;
     const Order = this.#record().Order!;
     if (Order.Challenge?.Token !== Token)
       await this.#save({ Order: { ...Order, Challenge: { Token, KeyAuthorization } } });
-    const deadlineMs = clock.monotonicMs() + nodesWaitMs;
-    while (progress(Token).waiting.length > 0 && clock.monotonicMs() < deadlineMs)
-      await this.#pause(nodesPollMs);
+    await this.#waitFor(() => progress(Token).waiting.length === 0, nodesWaitMs);
     if (progress(Token).ready.length === 0) return false;
     await session.validate(challenge).catch(async (error: unknown) => {
       // The request of the previous leader may have arrived in the meantime.
@@ -219,6 +223,12 @@ export class OrderAttempt {
   async #save(fields: Partial<HostCertificate>): Promise<void> {
     this.#signal.throwIfAborted();
     await this.#options.propose([{ op: 'merge', kind: 'certificate', id: this.#host, fields }]);
+  }
+
+  async #waitFor(isDone: () => boolean, limitMs: number): Promise<void> {
+    const { clock } = this.#options;
+    const deadlineMs = clock.monotonicMs() + limitMs;
+    while (!isDone() && clock.monotonicMs() < deadlineMs) await this.#pause(nodesPollMs);
   }
 
   #pause(durationMs: number): Promise<void> {

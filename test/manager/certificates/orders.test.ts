@@ -12,7 +12,8 @@ import { nameResolver } from '../../../manager/certificates/name-resolver.ts';
 import { retryChanges } from '../../../manager/model/routes/certificate-retry.ts';
 import { leadsToRoots } from '../../../proto/pki/certificate.ts';
 import { makeAuthority, makeRequest, signRequest } from '../../../proto/pki/x509.ts';
-import { acmeAgreedLabel, acmeEmailLabel } from '../../../proto/routes/settings.ts';
+import { acmeAgreedLabel, acmeEmailLabel, defaultAcmeDirectory } from '../../../proto/routes/settings.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { freePort } from '../../cli/clusters/daemon.ts';
 import { node, OrderingCluster } from './ordering-cluster.ts';
 import { Pebble } from './pebble.ts';
@@ -182,7 +183,8 @@ describe('manager/certificates with pebble', function () {
   it('spends no validation while no node answers, and continues the same order when one does', async () => {
     cluster.nodeState = 'failed';
     begin();
-    assert.match((await cluster.failure(host)).Message, /^no node serves routes/);
+    await cluster.hurryUntil(() => cluster.record(host).Failure);
+    assert.match(cluster.record(host).Failure!.Message, /^no node serves routes/);
     assert.deepEqual(cluster.calls, []);
     cluster.nodeState = 'waiting';
     await cluster.hurryUntil(() => cluster.calls.length > 0);
@@ -195,6 +197,55 @@ describe('manager/certificates with pebble', function () {
     await cluster.hurryUntil(() => cluster.calls.length > calls);
     await cluster.issued(host);
     assert.deepEqual([pebble.orders, cluster.count('validate')], [1, 1]);
+  });
+
+  it('records no failure while the first HAProxy starts', async () => {
+    let looks = 0;
+    begin({ progress: () => ({ ready: ++looks > 3 ? [node] : [], waiting: [] }) });
+    await cluster.issued(host);
+    assert.deepEqual(cluster.warnings, []);
+  });
+
+  it('replaces an expired order without a failure', async () => {
+    cluster.nodeState = 'waiting';
+    begin();
+    await cluster.until(() => cluster.record(host).Order?.Challenge);
+    const expired = cluster.record(host).Order!.URL;
+    const real = acmeAdapter({}, realClock);
+    // Pebble's orders last a day.
+    const connect: Acme['connect'] = async (...args) => {
+      const session = await real.connect(...args);
+      const readOrder = async (url: string) => {
+        const order = await session.readOrder(url);
+        return url === expired ? { ...order!, status: 'invalid' as const } : order;
+      };
+      return { ...session, readOrder };
+    };
+    cluster.lead({ acme: { ...real, connect } });
+    cluster.nodeState = 'ready';
+    await cluster.issued(host);
+    assert.deepEqual([pebble.orders, cluster.warnings], [2, []]);
+  });
+
+  it('continues its order after a proposal that failed but was applied', async () => {
+    cluster.afterStep = () => {
+      if (!cluster.record(host).Order?.URL) return;
+      cluster.afterStep = () => {};
+      throw new ShoalError('no-quorum', 'no quorum');
+    };
+    begin();
+    await cluster.until(() => cluster.warnings.length);
+    await cluster.hurryUntil(() => cluster.count('readOrder'));
+    await cluster.issued(host);
+    assert.deepEqual([pebble.orders, cluster.warnings], [1, [{ error: 'no quorum' }]]);
+  });
+
+  it("asks for an own certificate for a private name in place of ordering it from Let's Encrypt", async () => {
+    cluster.agree({}, { directory: defaultAcmeDirectory, ca: pebble.ca });
+    cluster.route(host);
+    cluster.lead({ acme: { newKey: () => assert.fail(), connect: () => assert.fail() } });
+    const { Message, Remedy } = await cluster.failure(host);
+    assert.match(`${Message}; ${Remedy}`, /is a private name.*--route-certificate/);
   });
 
   it('waits 10 s for a slow node, and then asks for the validation', async () => {
