@@ -26,6 +26,7 @@ const seconds: Readonly<Record<string, number>> = {
   'proto/backup/restic': 26,
   'cli/clusters/backup': 22,
   'manager/overload': 21,
+  'manager/certificates/orders': 18,
   'cli/access/users': 20,
   'deploy/demo': 20,
   'cli/daemon/daemon': 18,
