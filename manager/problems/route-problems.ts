@@ -19,7 +19,7 @@ import type { View } from '../model/view.ts';
 /** How long a node may take to start HAProxy. */
 const startMs = 30_000;
 /** A first failure often comes from a DNS record that is not visible yet. */
-const firstFailureMs = 10 * 60_000;
+const firstFailureMs = 5 * 60_000;
 const expiryWarningMs = 14 * 24 * 3_600_000;
 
 export function routeProblems(view: View, now: number): Problem[] {
@@ -67,6 +67,8 @@ function serverProblems({ node, name, reference, State, Problems, sinceMs, isNew
   const found = (Cause: string, Remedies: string[], startMs = sinceMs) =>
     problemOf({ Type: 'node', ID: node.ID, Name: name }, 'route', { Cause, Remedies, sinceMs: startMs });
   const exclude = `if it need not serve routes: shoal node update --label-add ${servesRoutesLabel}=false ${reference}`;
+  const placed = (remedy: string) =>
+    remedy.startsWith('shoal ') ? remedy : `on ${name}: ${remedy.replace(/ NODE$/, ` ${reference}`)}`;
   // A node that is down is listed already.
   if (node.Status.State !== 'ready' || isNew) return [];
   if (State === 'starting')
@@ -81,7 +83,10 @@ function serverProblems({ node, name, reference, State, Problems, sinceMs, isNew
     .map(({ Message, Remedy, Since }) =>
       found(
         State === 'serving' ? Message : `it does not serve routes: ${Message}`,
-        [...(Remedy ? [Remedy] : []), ...(State === 'serving' ? [] : [exclude])],
+        [
+          ...(Remedy ? [placed(Remedy)] : []),
+          ...(State === 'serving' || Remedy?.includes(servesRoutesLabel) ? [] : [exclude]),
+        ],
         Date.parse(Since),
       ),
     );
@@ -159,7 +164,7 @@ function warnsFromMs({ Own, Issued }: HostCertificate): number {
 }
 
 function faultsOf(view: View, service: Service, record: HostCertificate, now: number): HostFault[] {
-  const { State, Served, Reason, Remedy } = certificateOf(view, service, record.ID);
+  const { State, Served, Reason, Remedy, RetryAt } = certificateOf(view, service, record.ID);
   const endMs = Date.parse(Served?.NotAfter ?? '') || 0;
   const isExpiring = warnsFromMs(record) <= now;
   const shared = { service, host: record.ID, rank: endMs, Remedies: Remedy ? [Remedy] : [] };
@@ -170,7 +175,9 @@ function faultsOf(view: View, service: Service, record: HostCertificate, now: nu
     return [{ ...shared, topic: 'own-certificate', cause, sinceMs: Date.parse(ownFailure.Since) }];
   }
   if (State === 'failing' && record.Failure) {
-    const { Since, Count, RetryAt } = record.Failure;
+    const { Since, Kind, Refusals = 0 } = record.Failure;
+    // That no node serves is one problem of the cluster.
+    if (Kind === 'nodes' && !isExpiring) return [];
     const sinceMs = Date.parse(Since);
     return [
       {
@@ -178,9 +185,12 @@ function faultsOf(view: View, service: Service, record: HostCertificate, now: nu
         topic: Served ? 'renewal' : 'order',
         cause: (hosts) =>
           `the certificate for ${hosts} can’t be ${Served ? 'renewed' : 'ordered'}${left}: ${Reason}`,
-        Remedies: [...shared.Remedies, `the order is tried again at ${RetryAt.replace(/\.\d+Z$/, 'Z')}`],
+        Remedies: [
+          ...shared.Remedies,
+          ...(RetryAt ? [`the order is tried again at ${RetryAt.replace(/\.\d+Z$/, 'Z')}`] : []),
+        ],
         sinceMs,
-        isPlanned: Count === 1 && now - sinceMs < firstFailureMs && !isExpiring,
+        isPlanned: Refusals <= 1 && now - sinceMs < firstFailureMs && !isExpiring,
       },
     ];
   }

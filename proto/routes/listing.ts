@@ -22,7 +22,7 @@ export interface RouteCertificate {
   readonly Reason?: string;
   /** A command or a sentence. */
   readonly Remedy?: string;
-  /** When a failed order is tried again; absent while it is being tried. */
+  /** When a failed order is tried again; absent while it is being tried, or waits for DNS or the nodes. */
   readonly RetryAt?: string;
 }
 

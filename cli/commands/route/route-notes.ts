@@ -17,7 +17,8 @@ export function certificateNotes(routes: readonly ListedRoute[], nowMs: number):
     const { Reason, Remedy, RetryAt } = group[0]!.Certificate;
     const waitMs = Date.parse(RetryAt ?? '') - nowMs;
     const retry = RetryAt && `the order is tried again ${waitMs >= 1_000 ? `in ${spanOf(waitMs)}` : 'now'}`;
-    return note(`${someOf([...new Set(group.map(({ Host }) => Host))])}: ${Reason}`, Remedy, retry);
+    const hosts = someOf([...new Set(group.map(({ Host }) => Host))]);
+    return note(Reason!.startsWith(`${hosts} `) ? Reason! : `${hosts}: ${Reason}`, Remedy, retry);
   });
 }
 

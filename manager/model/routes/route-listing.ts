@@ -65,9 +65,20 @@ export function certificateOf(view: View, service: Service, host: string): Route
   if (Own) return { State: 'ready', ...served };
   const obstacle = whyNothingIsOrdered(view, service, host);
   if (obstacle) return { State: served ? 'ready' : 'none', ...served, ...obstacle };
+  // The first order begins before the nodes serve, and the leader takes a moment to notice that they do.
+  const isOver = Failure?.Kind === 'nodes' && isAnyNodeServing(view);
+  if (isOver) return { State: 'ordering', ...served };
   if (!Failure) return { State: served && !Order ? 'ready' : 'ordering', ...served };
-  const { Message: Reason, Remedy, RetryAt } = Failure;
-  return { State: 'failing', ...served, Reason, ...(Remedy && { Remedy }), ...(!Order && { RetryAt }) };
+  const { Message: Reason, Remedy, RetryAt, Kind } = Failure;
+  // The leader repeats its own checks without storing a new time.
+  const hasTime = !Order && Kind !== 'name' && Kind !== 'nodes';
+  return { State: 'failing', ...served, Reason, ...(Remedy && { Remedy }), ...(hasTime && { RetryAt }) };
+}
+
+function isAnyNodeServing(view: View): boolean {
+  return view
+    .find('node', 'hasRouteStatus', 'true')
+    .some(({ RouteServer, Status }) => RouteServer?.IsServing && Status.State === 'ready');
 }
 
 function servedAs(Source: 'own' | 'acme', { Issuer, NotBefore, NotAfter }: CertificateFacts) {

@@ -73,6 +73,7 @@ describe('cli: routes', function () {
 
   it('ends a deploy with the HTTPS address once the certificate is there', async () => {
     cluster.agree();
+    cluster.certificate('a.test', cluster.failure(1, 'nodes'));
     const { barriers } = cluster.host;
     const created = create('--route', 'a.test=80');
     await waitFor('the client to wait', 20_000, async () => cluster.host.barriers > barriers + 8);

@@ -1,6 +1,6 @@
 /** A cluster in memory whose routes, certificates and nodes' reports a test sets. It orders nothing. */
 import { newMeta } from '../../../manager/model/change.ts';
-import type { HostCertificate } from '../../../manager/model/kinds/certificates.ts';
+import type { HostCertificate, OrderFailure } from '../../../manager/model/kinds/certificates.ts';
 import { asId, type CertificateId, type NodeId } from '../../../proto/objects/ids.ts';
 import type { RouteServerStatus } from '../../../proto/objects/node.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
@@ -95,8 +95,17 @@ export class RoutedCluster {
     return { Own: { ...this.#facts(daysLeft), Fingerprint: 'ab', SecretIDs: [] } };
   }
 
-  failure(Count = 2) {
+  failure(Count = 2, Kind: OrderFailure['Kind'] = 'refused') {
     const times = { Since: this.at(0), RetryAt: this.at(3_600_000) };
-    return { Failure: { Message: 'no DNS record', Remedy: 'add an A record', Count, ...times } };
+    return {
+      Failure: {
+        Message: 'no DNS record',
+        Remedy: 'add an A record',
+        Count,
+        Refusals: Count,
+        Kind,
+        ...times,
+      },
+    };
   }
 }

@@ -61,6 +61,7 @@ describe('problems of routes', () => {
       [{}, undefined],
       [cluster.issued(20), undefined],
       [{ ...cluster.own(20), ...cluster.failure() }, undefined],
+      [cluster.failure(2, 'nodes'), undefined],
       [cluster.failure(1), `(planned) service web: ${both} can’t be ordered: no DNS record`],
       [cluster.failure(2), `service web: ${both} can’t be ordered: no DNS record`],
       [
