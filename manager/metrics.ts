@@ -3,15 +3,17 @@
  * existing dashboards work. Gauges are read from the store on demand.
  */
 
-import { Counter, Gauge, Histogram, Registry } from 'prom-client';
+import { Counter, Gauge, Histogram, type Metric, Registry } from 'prom-client';
 import type { Problem } from '../proto/api/problems.ts';
 import type { DataPlaneMetrics } from '../proto/networks/data-plane.ts';
 import { taskStates } from '../proto/objects/task-state.ts';
+import type { RouteFigures } from '../proto/routes/figures.ts';
 import type { Clock } from '../proto/runtime/runtime.ts';
 import { certificateGauges } from './model/routes/certificate-figures.ts';
 import { kinds } from './model/tables.ts';
 import { backupStatuses } from './model/volumes/backup-status.ts';
 import type { RaftStatus } from './raft/raft-node.ts';
+import { routeMetrics } from './route-metrics.ts';
 import { addServiceGauges } from './service-metrics.ts';
 import type { Store } from './store/store.ts';
 import { backupGauges } from './volumes/backups/backup-figures.ts';
@@ -22,6 +24,7 @@ export interface MetricsSource {
   raft(): RaftStatus | undefined;
   problems?(): readonly Problem[] | undefined;
   networks(): NetworkSource | undefined;
+  routes?(): Promise<readonly RouteFigures[]> | undefined;
   /** The ids of this node and its cluster; undefined outside of one. */
   node(): { readonly nodeId: string; readonly clusterId: string } | undefined;
 }
@@ -96,6 +99,8 @@ export function createMetrics(source: MetricsSource, clock: Clock): Metrics {
   addBackupGauges(registry, source, clock);
   addNetworkGauges(registry, source);
   addKernelCounters(registry, source);
+  for (const metric of routeMetrics(() => source.routes?.()))
+    registry.registerMetric(metric as unknown as Metric);
   return {
     registry,
     observeCommit: (latencyMs) => commit.observe(latencyMs / 1000),

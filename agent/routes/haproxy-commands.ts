@@ -54,7 +54,10 @@ export function parseProcesses(listing: string) {
   return master && { master: master.pid, reloads: master.reloads, workers: workers.map(({ pid }) => pid) };
 }
 
-/** `disabled`: the servers that get no more requests after the commands. */
+/**
+ * `disabled`: the servers that are no longer wanted. Those of a removed route stay enabled until the reload, because
+ * its requests may belong to another route now.
+ */
 export function serverCommands(actual: ActualServers, backends: readonly Backend[]) {
   const commands: Command[] = [];
   const wanted = new Set<string>();
@@ -73,7 +76,10 @@ export function serverCommands(actual: ActualServers, backends: readonly Backend
     }
   }
   const disabled = [...actual].flatMap(([id, { isEnabled }]) => (isEnabled && !wanted.has(id) ? id : []));
-  return { commands: [...commands, ...disabled.map((id) => ({ text: `disable server ${id}` }))], disabled };
+  const names = new Set(backends.map(({ name }) => name));
+  for (const id of disabled)
+    if (names.has(id.split('/')[0]!)) commands.push({ text: `disable server ${id}` });
+  return { commands, disabled };
 }
 
 /** `listing`: the response to `show map`. */

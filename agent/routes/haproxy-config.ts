@@ -146,7 +146,7 @@ global
 
 /**
  * The servers of a process that a reload has replaced can't be changed any more. So it passes each new request on a
- * connection that it still has to its successor, with the client's address.
+ * connection that it still has to its successor, with the client's address. The port tells whether that used HTTPS.
  */
 function frontendSection(host: HostSettings): string {
   const { folder, user, httpPort, httpsPort, addresses } = host;
@@ -170,6 +170,7 @@ ${binds.join('\n')}
   bind ${folder}/${files.chroot}/successor.sock uid ${user.uid} mode 600 accept-proxy
   acl is_replaced var(txn.replaced) -m found
   http-request set-var(txn.replaced) bool(1) if { stopping } !{ str(ending),map(${folder}/${files.ending}) -m found }
+  http-request set-dst-port int(${httpsPort}) if is_replaced { ssl_fc }
   http-request allow if is_replaced
   http-request return status 200 ${plainText('OK')} if { path ${healthPath} }
   http-request set-var(txn.answer) path,map(${folder}/challenges.map) if { path_beg ${challengePath} }
@@ -200,7 +201,7 @@ function forwardingRules({ folder, httpPort, httpsPort }: HostSettings): string 
   http-request set-header X-Forwarded-For "%[var(txn.chain)], %[src]" if { var(txn.chain) -m found }
   http-request add-header X-Forwarded-For %[src] unless { var(txn.chain) -m found }
   http-request add-header X-Forwarded-Host %[req.fhdr(host)] unless is_trusted ${has('x-forwarded-host')}
-  http-request set-var(txn.https) bool(1) if { dst_port ${httpsPort} }
+  http-request set-var(txn.https) bool(1) if { ssl_fc } || { fc_rcvd_proxy } { dst_port ${httpsPort} }
   http-request add-header X-Forwarded-Proto %[var(txn.https,0),iif(https,http)] unless is_trusted ${has('x-forwarded-proto')}
   http-request set-var(txn.https) bool(1) if is_trusted { req.hdr(x-forwarded-proto,1) -i https }
   http-request add-header X-Forwarded-Port %[var(txn.https,0),iif(${httpsPort},${httpPort})] unless is_trusted ${has('x-forwarded-port')}`;

@@ -6,12 +6,13 @@ import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { connected, startDetached } from '../../proto/runtime/detached-process.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
+import { messageOf } from '../../proto/runtime/errors.ts';
 import { runProgram } from '../../proto/runtime/run-program.ts';
 import { type Clock, delay, within } from '../../proto/runtime/runtime.ts';
 import { keepInMemory, removeFromMemory } from '../tasks/secret-files.ts';
 import { type Command, parseProcesses } from './haproxy-commands.ts';
 import { files } from './haproxy-config.ts';
-import { CannotServe } from './host-checks.ts';
+import { CannotServe, otherNodes } from './host-checks.ts';
 
 const responseTimeoutMs = 4_000;
 const reloadTimeoutMs = 60_000;
@@ -101,16 +102,25 @@ export class HaproxyProcess {
       '-S',
       master,
     ];
-    await startDetached(
-      command,
-      this.#clock,
-      async () => (await this.#processes()) && this.worker(),
-      (reason) =>
-        new CannotServe(
-          `HAProxy ${reason}`,
-          `to see why, run on the node: ${program} -db -f ${this.#path(files.config)}`,
-        ),
+    const findWorker = async () => (await this.#processes()) && this.worker();
+    await startDetached(command, this.#clock, findWorker, (reason) => new Error(reason)).catch(
+      async (error) => {
+        const reason = (await this.#whyNotStarted(program)) || `it ${messageOf(error)}`;
+        throw new CannotServe(`HAProxy does not start: ${reason}`, `remove the cause, ${otherNodes}`);
+      },
     );
+  }
+
+  /** A detached process has no output, so this repeats the start in the foreground. */
+  async #whyNotStarted(program: string): Promise<string | undefined> {
+    const command = [program, '-db', '-f', this.#path(files.config)];
+    const abort = new AbortController();
+    const timer = this.#clock.after(responseTimeoutMs, () => abort.abort());
+    const result = await runProgram(command, { clock: this.#clock, signal: abort.signal }).catch(
+      () => undefined,
+    );
+    timer.cancel();
+    return /^\[ALERT\].*? : (.*)/m.exec(result?.stderr ?? '')?.[1];
   }
 
   /** Resolves once a new worker has the sockets and `old` passes its requests on. */

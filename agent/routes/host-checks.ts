@@ -12,7 +12,7 @@ import type { RouteProblem } from './route-table.ts';
 
 const maxThreads = 8;
 const nobody = 65_534;
-const otherNodes =
+export const otherNodes =
   'or serve routes on other nodes only: shoal node update --label-add shoal.routes=false NODE';
 
 export interface HaproxyOptions extends Listeners {

@@ -28,6 +28,7 @@ const cleanUpMs = 10_000;
 const longestConfirmationMs = 10_000;
 /** How long requests may take to finish when HAProxy is no longer needed. */
 const graceMs = 10_000;
+const leaveGraceMs = 2_000;
 
 export interface RouteServerOptions {
   readonly haproxy: HaproxyOptions;
@@ -100,7 +101,7 @@ export class RouteServer {
     if (!this.#isInUse || (wasCurrent && !hasChanged)) return;
     const synced = this.#sync();
     // The data plane doesn't wait for an HAProxy that is known to be broken, or is ending.
-    if (this.#routed.length === 0 || (this.#isKnown && !this.#haproxy.isServing)) return;
+    if (this.#isUnwanted || (this.#failure && !this.#haproxy.isServing)) return;
     const finished = synced.then(() => this.#haproxy.awaitRequestsInProgress()).catch(() => {});
     const drained = Promise.all([
       this.#drained,
@@ -153,7 +154,7 @@ export class RouteServer {
     this.#served = undefined;
     await this.stop();
     try {
-      if (this.#isInUse) await this.#end();
+      if (this.#isInUse) await this.#end(leaveGraceMs, () => false);
       return [];
     } catch (error) {
       return [`HAProxy or its files could not be removed: ${messageOf(error)}`];
@@ -206,7 +207,7 @@ export class RouteServer {
     const [served, revision] = [this.#served, this.#revision];
     const { received } = revision;
     if (this.#isUnwanted) {
-      await this.#end();
+      await this.#end(graceMs, () => this.#isStopped || this.#served?.serves === true);
     } else if (this.#isCurrent || (this.#routed.length > 0 && (await this.#haproxy.look()) === undefined)) {
       try {
         await this.#haproxy.apply(this.#table.backends, served, this.#desired.services);
@@ -231,13 +232,13 @@ export class RouteServer {
     this.#cleanUpAtMs = (await this.#haproxy.deleteUnusedServers()) ? nowMs + cleanUpMs : undefined;
   }
 
-  async #end(): Promise<void> {
+  async #end(waitMs: number, isUrgent: () => boolean): Promise<void> {
     const { clock } = this.#options;
-    const untilMs = clock.monotonicMs() + graceMs;
+    const untilMs = clock.monotonicMs() + waitMs;
     this.#isKnown = false;
     this.#saved = this.#saveFailure = undefined;
     await removeServedFile(this.#file);
-    await this.#haproxy.end(() => !this.#isStopped && !this.#served?.serves && clock.monotonicMs() < untilMs);
+    await this.#haproxy.end(() => !isUrgent() && clock.monotonicMs() < untilMs);
     this.#isInUse = this.#served?.serves === true;
   }
 

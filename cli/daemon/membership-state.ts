@@ -68,6 +68,7 @@ export function metricsOf(
     raft: () => member()?.manager?.manager.raft.status(),
     problems: () => member()?.manager?.manager.problems.list(),
     networks: () => member()?.agent.dataPlane,
+    routes: () => member()?.agent.routeFigures(),
     node: () => (member() ? certificate() : undefined),
   };
   return createMetrics(source, clock);

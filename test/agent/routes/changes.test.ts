@@ -1,0 +1,250 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { existsSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import http from 'node:http';
+import https from 'node:https';
+import { createServer } from 'node:net';
+import { join } from 'node:path';
+import { WebSocket } from 'ws';
+import { emptyDataPlane } from '../../../agent/network/desired-state.ts';
+import { endHaproxy } from '../../../agent/routes/haproxy-process.ts';
+import { realClock } from '../../../cli/runtime.ts';
+import { haproxyProgram, newNodeKey, pemFor, RoutingNode, type Task, until } from './fixture.ts';
+import { service } from './states.ts';
+
+describe('HAProxy through changes and faults', function () {
+  this.timeout(120_000);
+  let node: RoutingNode;
+  let first: Task;
+  let second: Task;
+  const certificate = (name: string) => ({ id: 'shop.test', pem: pemFor(name), hosts: ['shop.test'] });
+  const shop = (...tasks: Task[]) =>
+    service('shop', 'shop.test=1', ...tasks.map((task) => task.at('shop.test')));
+  const get = () => node.request('shop.test', { isSecure: true });
+  const isServed = async () => (await get().catch(() => undefined))?.status === 200;
+  const problem = async (pattern: RegExp) => {
+    await until(
+      () => pattern.test(node.report.problems?.[0]?.message ?? ''),
+      () => JSON.stringify(node.report),
+    );
+    assert.deepEqual([node.report.is_known, node.report.is_serving], [true, false]);
+    return node.report.problems![0]!;
+  };
+
+  async function serve(): Promise<void> {
+    await node.start();
+    await node.follow(shop(first));
+    await node.apply({ complete: true, certificates: [certificate('first')] });
+  }
+
+  beforeEach(async () => {
+    node = new RoutingNode();
+    [first, second] = [await node.task('first'), await node.task('second')];
+  });
+  afterEach(() => node.end());
+
+  it('loses no POST and no websocket during 20 route changes, task changes, a renewal and a restart of shoald', async () => {
+    await serve();
+    const steady = service('steady', 'steady.test=1', second.at('steady.test'));
+    await node.follow(shop(first), steady);
+    const agent = new https.Agent({ keepAlive: true });
+    const failures: unknown[] = [];
+    let isDone = false;
+    const clients = Array.from({ length: 4 }, async () => {
+      while (!isDone) {
+        const sent = { isSecure: true, agent, method: 'POST', body: 'x' };
+        const { status, body } = await node
+          .request('shop.test', sent)
+          .catch((error) => ({ status: 0, body: error }));
+        if (status !== 200) failures.push(body);
+      }
+    });
+    const sockets: WebSocket[] = [];
+    try {
+      let task = first;
+      for (let turn = 0; turn < 20; turn++) {
+        sockets.push(new WebSocket(`ws://127.0.0.1:${node.httpPort}`, { headers: { host: 'steady.test' } }));
+        await once(sockets.at(-1)!, 'open');
+        const next = await node.task(`task${turn}`);
+        await node.follow(shop(next), steady, service('other', `other${turn}.test=80`));
+        task.kill();
+        task = next;
+        if (turn === 5) await node.apply({ certificates: [certificate('renewed')] });
+        if (turn === 10) await node.server.stop().then(() => node.start());
+      }
+      await until(() => task.requests > 0);
+    } finally {
+      isDone = true;
+      await Promise.all(clients);
+      agent.destroy();
+    }
+    assert.deepEqual(failures, []);
+    for (const socket of sockets) {
+      socket.send('still open');
+      assert.equal(String((await once(socket, 'message'))[0]), 'still open');
+      socket.terminate();
+    }
+    assert.equal((await get()).certificate, 'renewed');
+  });
+
+  it('sends no request to a drained task on a connection that is older than a reload', async () => {
+    await serve();
+    const agent = new https.Agent({ keepAlive: true });
+    await node.request('shop.test', { isSecure: true, agent });
+    await node.follow(shop(first), service('other', 'other.test=80'));
+    await node.follow(shop(second), service('other', 'other.test=80'));
+    assert.equal(Object.keys(agent.freeSockets).length, 1);
+    const { task, headers } = await node.request('shop.test', { isSecure: true, agent });
+    assert.deepEqual(
+      [task, headers?.['x-forwarded-for'], headers?.['x-forwarded-proto']],
+      ['second', '127.0.0.1', 'https'],
+    );
+    agent.destroy();
+  });
+
+  for (const isReloaded of [false, true]) {
+    it(`confirms a drain when the task has answered its requests${isReloaded ? ' from before a reload' : ''}`, async () => {
+      await serve();
+      const slow = node.request('shop.test', { isSecure: true, path: '/hold' });
+      await until(() => first.held.length > 0);
+      const others = isReloaded ? [service('other', 'other.test=80')] : [];
+      await node.follow(shop(first), ...others);
+      const tasks = [first.at('shop.test', { is_draining: true }), second.at('shop.test')];
+      const confirmed = node
+        .follow(service('shop', 'shop.test=1', ...tasks), ...others)
+        .then(() => first.kill());
+      await until(() => get().then(() => second.requests >= 10));
+      first.held[0]!.end('done');
+      assert.equal((await slow).body, 'done');
+      await confirmed;
+    });
+  }
+
+  it('changes a task among 1,000 routes within 1 s and without a reload, and keeps connections to it', async () => {
+    const others = Array.from({ length: 999 }, (_, index) =>
+      service(`s${index}`, `h${index}.test=1`, first.at(`h${index}.test`)),
+    );
+    await node.start();
+    await node.follow(shop(first), ...others);
+    await node.apply({ complete: true });
+    const [pid, startMs] = [await node.workerPid(), performance.now()];
+    await node.follow(shop(second), ...others);
+    assert.ok(performance.now() - startMs < 1_000);
+    const agent = new http.Agent({ keepAlive: true });
+    for (let turn = 0; turn < 20; turn++)
+      assert.equal((await node.request('shop.test', { agent })).task, 'second');
+    agent.destroy();
+    assert.ok(second.connections < 10, `${second.connections} connections`);
+    assert.equal(await node.workerPid(), pid);
+  });
+
+  it('is adopted without a reload, and is not set back to an older saved state', async () => {
+    await serve();
+    const [pid, older] = [await node.workerPid(), node.desired];
+    await node.follow(shop(second));
+    await node.server.stop();
+    node.desired = older;
+    await node.start();
+    await until(() => node.report.is_serving);
+    assert.equal((await get()).task, 'second');
+    await node.follow(shop(second));
+    await node.apply();
+    assert.deepEqual([await node.workerPid(), (await get()).certificate], [pid, 'first']);
+  });
+
+  it('keeps its routes and certificates when the saved state is lost', async () => {
+    await serve();
+    await node.server.stop();
+    [node.desired, node.key] = [emptyDataPlane, newNodeKey()];
+    await node.start();
+    await node.follow(shop(second));
+    const { task, certificate } = await get();
+    assert.deepEqual([task, certificate], ['second', 'first']);
+  });
+
+  it("serves after a reboot without managers, also when the node's key was renewed", async () => {
+    await serve();
+    node.key = newNodeKey();
+    node.server.onNewIdentity();
+    await node.server.stop();
+    await endHaproxy(node.runDir, realClock);
+    assert.equal(await isServed(), false);
+    await node.start();
+    await until(isServed);
+  });
+
+  it('is started again when its worker or its master is killed', async () => {
+    await serve();
+    for (const pidOf of [() => node.workerPid(), () => node.masterPid()]) {
+      const worker = await node.workerPid();
+      process.kill((await pidOf())!, 'SIGKILL');
+      await until(async () => ![worker, undefined].includes(await node.workerPid()) && (await isServed()));
+    }
+  });
+
+  for (const [cause, end] of [
+    ['the last route is removed', () => node.follow()],
+    ['the node is no longer to serve', () => node.send({ serves: false })],
+    ['the node leaves', () => node.server.leave()],
+  ] as const) {
+    it(`finishes its requests, ends and leaves no files when ${cause}`, async () => {
+      await serve();
+      const master = node.masterPid();
+      const slow = node.request('shop.test', { isSecure: true, path: '/hold' });
+      await until(() => first.held.length > 0);
+      const ending = end();
+      await until(async () => !(await isServed()));
+      first.held[0]!.end('done');
+      assert.equal((await slow).body, 'done');
+      await ending;
+      await until(() => !existsSync(`/proc/${master}`) && readdirSync(node.runDir).length === 0);
+      assert.deepEqual(readdirSync(join(node.dataDir, 'agent')), []);
+    });
+  }
+
+  it('reports a missing HAProxy without delaying the data plane, and serves once it is installed', async () => {
+    node.programs = [join(node.dataDir, 'haproxy')];
+    await node.start();
+    await node.follow(shop(first));
+    node.send({ certificates: [certificate('first')] });
+    assert.equal((await problem(/^HAProxy is not installed$/)).remedy, 'apt-get install haproxy');
+    void node.follow(shop(second));
+    assert.equal(node.server.drained(), undefined);
+    symlinkSync(haproxyProgram, node.programs[0]!);
+    await until(() => node.report.is_serving);
+    assert.deepEqual([node.report.problems, (await get()).task], [[], 'second']);
+  });
+
+  for (const [script, message] of [
+    ['echo "HA-Proxy version 2.2.9"', /^HAProxy 2.2 is too old/],
+    [
+      `case $1 in -[vc]) exec ${haproxyProgram} "$@";; esac; echo "[ALERT] (1) : No chroot." >&2; exit 1`,
+      /not start: No chroot/,
+    ],
+  ] as const) {
+    it(`reports ${message.source}`, async () => {
+      node.programs = [join(node.dataDir, 'haproxy')];
+      writeFileSync(node.programs[0]!, `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+      await node.start();
+      await node.follow(shop(first));
+      node.send();
+      await problem(message);
+    });
+  }
+
+  it('leaves a port to a service that publishes it or a program that would share it, until it is free', async () => {
+    await node.start();
+    const other = createServer().listen({ port: node.httpsPort, host: '127.0.0.1', reusePort: true });
+    const ports = [{ protocol: 'tcp', published_port: node.httpPort, target_port: 8000 }];
+    try {
+      await node.follow(shop(first), { id: 'traefik', name: 'traefik', ports });
+      node.send({ certificates: [certificate('first')] });
+      await problem(new RegExp(`^port ${node.httpPort} is published by the service traefik$`));
+      await node.follow(shop(first));
+      await problem(new RegExp(`^port ${node.httpsPort} is in use by .* \\(process ${process.pid}\\)$`));
+    } finally {
+      other.close();
+    }
+    await until(isServed);
+  });
+});
