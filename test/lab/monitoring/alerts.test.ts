@@ -5,7 +5,7 @@ import { queries, rules } from '../../deploy/monitoring-files.ts';
 import { formCluster, leaderHost } from '../cluster.ts';
 import { clockFile, library, ownClock } from '../fault-run/daemons.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
-import { create, idle, waitForRunning } from '../requests.ts';
+import { create, idle, waitForRunning, webServer } from '../requests.ts';
 import { hasPrometheus, Prometheus } from './prometheus.ts';
 
 const patienceMs = 120_000;
@@ -188,10 +188,16 @@ describe('lab: monitoring with Prometheus', function () {
   }
 
   it('has data for each query of the dashboard', async () => {
-    for (const query of queries) {
-      const values = await prometheus.values(`max_over_time((${query})[1h:2s])`);
-      assert.ok(values.some(Number.isFinite), query);
-    }
+    const route = ['--route', 'shop.test=80', '--constraint', 'node.hostname==h1'];
+    await create(lab.host(1), 'shop', ...route, ...webServer());
+    await waitFor('data for all queries', patienceMs, async () => {
+      await lab.host(1).exec('curl', '-sSf', '-H', 'Host: shop.test', 'http://127.0.0.1/');
+      for (const query of queries) {
+        const values = await prometheus.values(`max_over_time((${query})[1h:2s])`);
+        assert.ok(values.some(Number.isFinite), query);
+      }
+      return true;
+    });
   });
 
   it('finds the metrics valid, but for names that are Docker Swarm’s', async () => {
