@@ -12,6 +12,7 @@ import { raft } from './raft/raft.ts';
 import { raftGrowth } from './raft/raft-growth.ts';
 import { raftScale } from './raft/raft-scale.ts';
 import { recovery } from './raft/recovery.ts';
+import { routes } from './routes/routes.ts';
 import { agents } from './scale/agents.ts';
 import { idle } from './scale/idle.ts';
 import { scheduler } from './scheduler.ts';
@@ -37,4 +38,5 @@ export const benches: readonly Bench[] = [
   soak,
   volumes,
   images,
+  routes,
 ];

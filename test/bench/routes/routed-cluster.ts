@@ -1,0 +1,145 @@
+/** A cluster in the lab with the nginx service `web`, whose routes have a wildcard certificate from a secret. */
+import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import type { ServiceSpec } from '../../../proto/objects/objects.ts';
+import { formatRoutes, routeLabel } from '../../../proto/routes/route.ts';
+import { clientOf, formCluster } from '../../lab/cluster.ts';
+import { realImage } from '../../lab/images/real-images.ts';
+import { type Lab, type LabHost, waitFor } from '../../lab/lab.ts';
+import { create, serviceOf, waitForRunning } from '../../lab/requests.ts';
+
+export const boundMs = 120_000;
+export const hostName = (name: string | number) => `route-${name}.lab.test`;
+
+/** Each answer has 1 kB and begins with the container's host name. nginx logs nothing, and keeps its connections. */
+const server = `server { listen 80; access_log off; keepalive_requests 100000000;
+  location / { return 200 "$hostname ${'x'.repeat(1_000)}"; } }`;
+
+export class RoutedCluster {
+  readonly lab: Lab;
+  /** The leader, which is also the node whose proxies get the load. */
+  readonly first: LabHost;
+  readonly certificateFile: string;
+  readonly keyFile: string;
+
+  constructor(lab: Lab) {
+    this.lab = lab;
+    this.first = lab.host(1);
+    this.certificateFile = this.file('certificate.pem');
+    this.keyFile = this.file('key.pem');
+  }
+
+  /** A path that all hosts see, and that is removed with the lab. */
+  file(name: string): string {
+    return join('/var/lib', this.lab.name, name);
+  }
+
+  async onSwitch(...command: string[]): Promise<string> {
+    return (await this.lab.script('exec', 'sw', ...command)).stdout;
+  }
+
+  /** Forms a cluster of managers that has no services yet. */
+  async form(): Promise<void> {
+    const { lab, first, certificateFile, keyFile } = this;
+    await lab.allow(80, 443);
+    await lab.script('image', 'nginx:lab', await realImage('nginx'));
+    await formCluster(lab, lab.hosts.length);
+    // The load takes all CPU time of the machine that the hosts share.
+    await first.shoal('swarm', 'update', '--dispatcher-heartbeat', '5s');
+    await this.onSwitch(
+      ...'openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=lab.test'.split(' '),
+      ...['-addext', 'subjectAltName=DNS:*.lab.test', '-keyout', keyFile, '-out', certificateFile],
+    );
+    const pair = [certificateFile, keyFile].map((path) => readFileSync(path, 'utf8')).join('');
+    await first.shoalWithInput(pair, 'secret', 'create', 'certificate', '-');
+    await first.shoalWithInput(server, 'config', 'create', 'server', '-');
+  }
+
+  /** Returns when the tasks run. */
+  async createWeb(host: string, replicas: number): Promise<void> {
+    await create(
+      this.first,
+      'web',
+      ...['--replicas', String(replicas), '--route', `${host}=80`, '--route-certificate', 'certificate'],
+      ...['--config', 'source=server,target=/etc/nginx/conf.d/default.conf', '--hostname', '{{.Task.ID}}'],
+      ...(this.lab.hosts.length > 1 ? ['--constraint', `node.hostname!=${this.first.name}`] : []),
+      ...['--no-resolve-image', 'nginx:lab'],
+    );
+    await waitForRunning(this.first, 'web', replicas);
+  }
+
+  /** Creates a service like `web`, with other routes. */
+  async copyWeb(Name: string, hosts: readonly string[]): Promise<void> {
+    const { Spec } = await serviceOf(this.first, 'web');
+    await clientOf(this.first).post('/services/create', { ...Spec, ...routesTo(Spec, hosts), Name });
+  }
+
+  scaleWeb(Replicas: number): Promise<number> {
+    return this.#updateWeb(() => ({ Mode: { Replicated: { Replicas } } }));
+  }
+
+  routeToWeb(hosts: readonly string[]): Promise<number> {
+    return this.#updateWeb((spec) => routesTo(spec, hosts));
+  }
+
+  /** Returns when the request was sent, in ms since 1970. */
+  async #updateWeb(change: (spec: ServiceSpec) => Partial<ServiceSpec>): Promise<number> {
+    const { Spec, Version } = await serviceOf(this.first, 'web');
+    const sentMs = Date.now();
+    const query = { version: String(Version.Index) };
+    await clientOf(this.first).post('/services/web/update', { ...Spec, ...change(Spec) }, query);
+    return sentMs;
+  }
+
+  /** Waits until the nodes answer these URLs with a task's page, and with a certificate that curl accepts. */
+  async waitUntilServed(urls: readonly string[], nodes: readonly LabHost[] = this.lab.hosts): Promise<void> {
+    const flags = ['-sSf', '--fail-early', '--noproxy', '*', '-m', '10', '--cacert', this.certificateFile];
+    for (const { name, address } of nodes) {
+      await waitFor(`${name} to serve ${urls.at(-1)}`, boundMs, () =>
+        this.onSwitch('curl', ...flags, '--connect-to', `::${address}:`, ...urls),
+      );
+    }
+  }
+}
+
+function routesTo({ Labels }: ServiceSpec, hosts: readonly string[]): Pick<ServiceSpec, 'Labels'> {
+  const routes = hosts.map((host) => ({ host, path: '', port: 80 }));
+  return { Labels: { ...Labels, [routeLabel]: formatRoutes(routes) } };
+}
+
+export interface Usage {
+  readonly processes: number;
+  readonly cpuMs: number;
+  /** In MB. Pages that the processes share count for each of them. */
+  readonly resident: number;
+  /** In MB, without mapped files such as the program. */
+  readonly anonymous: number;
+}
+
+const tickMs = 10;
+
+/** What all processes of a program on the host use together. */
+export function usageOf(host: LabHost, program: string): Usage {
+  const namespace = readlinkSync(`/proc/${host.shoaldPids()[0]}/ns/pid`);
+  const processes = readdirSync('/proc').flatMap((pid) => {
+    try {
+      if (readlinkSync(`/proc/${pid}/ns/pid`) !== namespace) return [];
+      if (basename(readlinkSync(`/proc/${pid}/exe`)) !== program) return [];
+      const read = (name: string) => readFileSync(`/proc/${pid}/${name}`, 'utf8');
+      return [{ fields: read('stat').split(') ').at(-1)!.split(' '), status: read('status') }];
+    } catch {
+      // It is no process, or has ended.
+      return [];
+    }
+  });
+  const sum = (valueIn: (one: (typeof processes)[number]) => number) =>
+    processes.reduce((total, one) => total + valueIn(one), 0);
+  const megabytes = (field: string) =>
+    sum(({ status }) => Number(new RegExp(`${field}:\\s*(\\d+)`).exec(status)?.[1] ?? 0) / 1024);
+  return {
+    processes: processes.length,
+    cpuMs: sum(({ fields }) => (Number(fields[11]) + Number(fields[12])) * tickMs),
+    resident: megabytes('VmRSS'),
+    anonymous: megabytes('RssAnon'),
+  };
+}
