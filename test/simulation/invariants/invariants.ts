@@ -296,6 +296,9 @@ export class Invariants implements StoreObserver {
   #checkSlot(store: Store, task: Task): void {
     const { Cause, Replaces } = task.Private;
     if (Cause === 'move' && Replaces !== undefined) this.#moved.add(Replaces);
+    // When an update fails, its task's replacement has the old revision, and goes on to move the slot off a drained node.
+    const before = store.get('task', task.Private.TakesOver);
+    if (before && store.get('node', before.NodeID)?.Spec.Availability === 'drain') this.#moved.add(before.ID);
     const key = slotKey(task);
     // Runs of a job may overlap; kinds/schedules.ts checks where they may not.
     const isOfRun = (one: Task): boolean => one.JobIteration?.Index === task.JobIteration?.Index;
