@@ -230,6 +230,11 @@ backend latency from internal
 defaults tasks
 ${timeouts}
   balance roundrobin
+  # Ends the requests and websockets of a task whose node has failed.
+  option srvtcpka
+  srvtcpka-idle 20s
+  srvtcpka-intvl 5s
+  srvtcpka-cnt 4
   retries 3
   retry-on conn-failure
   option redispatch 1

@@ -2,7 +2,7 @@
  * The adapter for HAProxy's processes, sockets and files. A master process runs as root and has no port; it starts an
  * unprivileged worker for each configuration. Both keep running when shoald exits.
  */
-import { mkdir, readFile, rm } from 'node:fs/promises';
+import { chmod, mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { connected, startDetached } from '../../proto/runtime/detached-process.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
@@ -76,6 +76,8 @@ export class HaproxyProcess {
   async check(program: string, contents: ReadonlyMap<string, string>): Promise<string | undefined> {
     await keepInMemory(this.#folder);
     for (const name of [files.keys, files.chroot]) await mkdir(this.#path(name), { recursive: true });
+    // Whatever the umask is, old workers must reach the socket of their successor.
+    await chmod(this.#path(files.chroot), 0o711);
     for (const [path, text] of contents) await replaceFile(path, text, { flush: false });
     const command = [program, '-c', '-f', this.#path(files.config)];
     const { status, stderr } = await runProgram(command, { clock: this.#clock });
@@ -92,9 +94,9 @@ export class HaproxyProcess {
     // A master whose worker has just died may still be there, with its old workers.
     await this.#signalMaster('SIGTERM');
     const master = `${this.#path(files.masterSocket)},mode,600`;
+    // The daemon's environment may have secrets.
     const command = [
-      program,
-      '-W',
+      ...['env', '-i', program, '-W'],
       '-f',
       this.#path(files.config),
       '-p',

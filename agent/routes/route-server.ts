@@ -24,8 +24,8 @@ import { type ServedState, withRoutesUpdate } from './served-state.ts';
 const checkMs = 1_000;
 const retryMs = 2_000;
 const cleanUpMs = 10_000;
-/** Below the time for which the leader waits for a drain. */
-const longestConfirmationMs = 10_000;
+/** The leader waits no longer for a drain. */
+const longestConfirmationMs = 15_000;
 /** How long requests may take to finish when HAProxy is no longer needed. */
 const graceMs = 10_000;
 const leaveGraceMs = 2_000;

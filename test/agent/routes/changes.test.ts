@@ -7,8 +7,11 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { WebSocket } from 'ws';
 import { emptyDataPlane } from '../../../agent/network/desired-state.ts';
-import { endHaproxy } from '../../../agent/routes/haproxy-process.ts';
+import { parseServers } from '../../../agent/routes/haproxy-commands.ts';
+import { endHaproxy, haproxyFolder } from '../../../agent/routes/haproxy-process.ts';
+import { HaproxySync } from '../../../agent/routes/haproxy-sync.ts';
 import { realClock } from '../../../cli/runtime.ts';
+import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { haproxyProgram, newNodeKey, pemFor, RoutingNode, type Task, until } from './fixture.ts';
 import { service } from './states.ts';
 
@@ -136,6 +139,25 @@ describe('HAProxy through changes and faults', function () {
     agent.destroy();
     assert.ok(second.connections < 10, `${second.connections} connections`);
     assert.equal(await node.workerPid(), pid);
+  });
+
+  it('deletes the servers of earlier tasks', async () => {
+    await serve();
+    await node.follow(shop(second));
+    const { programs, addresses, httpPort, httpsPort } = node;
+    const haproxy = { programs, addresses, httpPort, httpsPort };
+    const sync = new HaproxySync({
+      haproxy,
+      folder: haproxyFolder(node.runDir),
+      clock: realClock,
+      log: silentLog,
+    });
+    await until(async () => !(await sync.deleteUnusedServers()));
+    const servers = parseServers(await node.haproxy.ask('show servers state'));
+    assert.deepEqual(
+      [...servers.keys()].map((id) => id.split(':')[1]),
+      [`${second.port}`],
+    );
   });
 
   it('is adopted without a reload, and is not set back to an older saved state', async () => {
