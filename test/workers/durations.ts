@@ -25,6 +25,7 @@ const seconds: Readonly<Record<string, number>> = {
   'cli/clusters/dropped-streams': 27,
   'proto/backup/restic': 26,
   'cli/clusters/backup': 22,
+  'agent/routes/changes': 22,
   'manager/overload': 21,
   'manager/certificates/orders': 18,
   'cli/access/users': 20,

@@ -12,7 +12,15 @@ import { endHaproxy, haproxyFolder } from '../../../agent/routes/haproxy-process
 import { HaproxySync } from '../../../agent/routes/haproxy-sync.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
-import { haproxyProgram, newNodeKey, pemFor, RoutingNode, type Task, until } from './fixture.ts';
+import {
+  cannotRunHaproxy,
+  haproxyProgram,
+  newNodeKey,
+  pemFor,
+  RoutingNode,
+  type Task,
+  until,
+} from './fixture.ts';
 import { service } from './states.ts';
 
 describe('HAProxy through changes and faults', function () {
@@ -40,6 +48,9 @@ describe('HAProxy through changes and faults', function () {
     await node.apply({ complete: true, certificates: [certificate('first')] });
   }
 
+  before(function () {
+    if (cannotRunHaproxy) this.skip();
+  });
   beforeEach(async () => {
     node = new RoutingNode();
     [first, second] = [await node.task('first'), await node.task('second')];

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import http from 'node:http';
 import https from 'node:https';
 import { type AddressInfo, createServer } from 'node:net';
@@ -23,6 +23,7 @@ import { endpoint, stateOf } from './states.ts';
 
 /** SHOAL_HAPROXY selects another version. */
 export const haproxyProgram = process.env.SHOAL_HAPROXY ?? '/usr/sbin/haproxy';
+export const cannotRunHaproxy = process.getuid?.() !== 0 || !existsSync(haproxyProgram);
 
 export async function until(condition: () => unknown, describe = () => String(condition)): Promise<void> {
   const endMs = performance.now() + 15_000;

@@ -6,7 +6,7 @@ import { connect } from 'node:http2';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { healthPath } from '../../../proto/routes/settings.ts';
-import { pemFor, RoutingNode, type Task, until } from './fixture.ts';
+import { cannotRunHaproxy, pemFor, RoutingNode, type Task, until } from './fixture.ts';
 import { endpoint, service } from './states.ts';
 
 describe('routes served by HAProxy', () => {
@@ -32,7 +32,8 @@ describe('routes served by HAProxy', () => {
     service('half', 'half.test=1', endpoint('127.0.0.1'), api.at('half.test')),
   ];
 
-  before(async () => {
+  before(async function () {
+    if (cannotRunHaproxy) return this.skip();
     node = new RoutingNode();
     [web, api] = [await node.task('web'), await node.task('api')];
     secure.pem = pemFor('secure');
@@ -41,7 +42,7 @@ describe('routes served by HAProxy', () => {
     await node.apply({ complete: true, certificates: [secure] });
   });
   afterEach(() => node.apply({ complete: true, certificates: [secure] }));
-  after(() => node.end());
+  after(() => node?.end());
 
   for (const [host, path, task] of [
     ['shop.test', '/', 'web'],
