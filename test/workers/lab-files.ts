@@ -75,6 +75,8 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/nodes/recovery': { seconds: 49 },
   'lab/nodes/returning': { seconds: 59 },
   'lab/packages/installations': { seconds: 337 },
+  'lab/routes/routes': { seconds: 135, mostlyWaits: true },
+  'lab/routes/routes-load': { seconds: 100, needsQuiet: true },
   'lab/services/autoscale': { seconds: 132, mostlyWaits: true },
   'lab/services/logs': { seconds: 11 },
   'lab/services/moved-tags': { seconds: 73, mostlyWaits: true },

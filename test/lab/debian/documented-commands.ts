@@ -18,7 +18,17 @@ function commandsIn(page: string, heading: string, pattern: RegExp): string[] {
 
 /** The README's commands that match `pattern`. Those for one host begin with a prompt such as `h1$`. */
 export function readmeCommands(pattern: RegExp): string[] {
-  return commandsIn('README.md', 'A cluster of three machines', pattern);
+  const commands = commandsIn('README.md', 'A cluster of three machines', pattern);
+  assert.doesNotMatch(commands.join('\n'), /acme/, 'this command would contact a public authority');
+  return commands;
+}
+
+/** The README's commands for HTTPS, without prompts, and with the flags that choose an authority of the test's own. */
+export function readmeHttpsCommands(authorityFlags: readonly string[]): string[] {
+  assert.ok(authorityFlags.includes('--acme-directory'));
+  return commandsIn('README.md', 'A host name with HTTPS', /./).map((line) =>
+    line.replace(/^h\d\$ /, '').replace('--acme-agree', `$& ${authorityFlags.join(' ')}`),
+  );
 }
 
 /** The script that sets up a firewall for a cluster whose nodes have their addresses in the subnet `nodes`. */

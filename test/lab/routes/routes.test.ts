@@ -1,0 +1,323 @@
+/**
+ * Routes on three hosts as users meet them, with pebble as the authority and curl as the client. The tests build on
+ * each other.
+ */
+import assert from 'node:assert/strict';
+import { createPrivateKey } from 'node:crypto';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { condaPrograms, isInstalled } from '../../conda-programs.ts';
+import { startLoad } from '../clients/http-load.ts';
+import { leaderHost, runningTasks } from '../cluster.ts';
+import { readmeHttpsCommands } from '../debian/documented-commands.ts';
+import { realImage } from '../images/real-images.ts';
+import { type Lab, type LabHost, type Output, repositoryRoot, waitClosely, waitFor } from '../lab.ts';
+import { create, swarmOf, waitForRunning, webServer } from '../requests.ts';
+import { runAsRoot } from '../volumes/documented-commands.ts';
+import { type Pebble, routesLabMissing, selfSigned } from './pebble.ts';
+import {
+  boundMs,
+  curl,
+  labFile,
+  onEachHost,
+  pointAtAllHosts,
+  serialAt,
+  startLabPebble,
+  startRoutesLab,
+} from './routes-lab.ts';
+import { loadTraefikImage } from './traefik-image.ts';
+import { webApp } from './web-app.ts';
+
+const shop = 'https://shop.example.com/';
+const own = 'https://app.example.org';
+
+let lab: Lab;
+let h1: LabHost;
+let h2: LabHost;
+let h3: LabHost;
+let pebble: Pebble;
+let ownFiles: { certificate: string; key: string };
+
+const getShop = (host: LabHost, ...words: string[]) =>
+  curl(lab, host, '--cacert', pebble.rootFile, ...words, shop);
+const getOwn = (host: LabHost, ...words: string[]) =>
+  curl(lab, host, '--cacert', ownFiles.certificate, ...words);
+const hostsWithHaproxy = async () => {
+  const lists = await Promise.all(lab.hosts.map((host) => host.exec('ps', '-eo', 'comm=')));
+  return lab.hosts.filter((_, at) => /^haproxy$/m.test(lists[at]!.stdout)).map(({ name }) => name);
+};
+const waitForHaproxyOn = (...names: string[]) =>
+  waitFor(`HAProxy on [${names}] only`, boundMs, async () => `${await hostsWithHaproxy()}` === `${names}`);
+
+/** The output of a command that may fail. */
+async function outputOf(command: Promise<Output>): Promise<string> {
+  const { stdout, stderr } = await command.catch((error: Output) => error);
+  return stdout + stderr;
+}
+
+/** Makes a new certificate for all names below example.org, and returns the file that has it with its key. */
+async function newOwnCertificate(name: string): Promise<string> {
+  ownFiles = await selfSigned(labFile(lab, name), 'DNS:*.example.org');
+  const both = labFile(lab, `${name}.pem`);
+  writeFileSync(both, readFileSync(ownFiles.certificate, 'utf8') + readFileSync(ownFiles.key, 'utf8'));
+  return both;
+}
+
+describe('lab: routes', function () {
+  this.bail(true);
+
+  before(async function () {
+    if (routesLabMissing()) return this.skip();
+    const [started, nginx] = await Promise.all([startRoutesLab('shoal-routes'), realImage('nginx')]);
+    lab = started;
+    [h1, h2, h3] = lab.hosts as [LabHost, LabHost, LabHost];
+    [pebble] = await Promise.all([startLabPebble(lab), lab.script('image', 'nginx:alpine', nginx)]);
+    await pointAtAllHosts(lab, 'shop.example.com');
+  });
+
+  after(() => lab?.down());
+
+  describe('the example of the README', readmeTests);
+  describe('a stack with its own certificate', stackTests);
+  describe('nodes', nodeTests);
+  describe('faults', faultTests);
+  describe('without routes', withoutRoutesTests);
+});
+
+function readmeTests(): void {
+  it('gives a valid certificate on every node within 30 s, from one order', async () => {
+    assert.deepEqual(await hostsWithHaproxy(), []);
+    const commands = readmeHttpsCommands(pebble.flags);
+    const request = commands.pop()!;
+    assert.match(request, /^curl https:/);
+    const beganMs = performance.now();
+    await runAsRoot(h2, commands.join('\n'));
+    const serials = await onEachHost(lab, 'HTTPS', (host) => serialAt(lab, host, shop, pebble.rootFile));
+    const tookMs = performance.now() - beganMs;
+    assert.ok(tookMs < 30_000, `it took ${tookMs} ms`);
+    assert.equal(new Set(serials).size, 1);
+    assert.equal(pebble.orders(), 1);
+    assert.ok(pebble.validations() > 0);
+    const trusting = ['env', `CURL_CA_BUNDLE=${pebble.rootFile}`, 'no_proxy=*'];
+    assert.match((await lab.script('exec', 'sw', ...trusting, 'sh', '-c', request)).stdout, /^\w{12}\n$/);
+  });
+
+  it('redirects to HTTPS, speaks HTTP/2, and lists the route', async () => {
+    const redirect = await curl(
+      lab,
+      h1,
+      '-o',
+      '/dev/null',
+      '-w',
+      '%{redirect_url}',
+      'http://shop.example.com/a?b=c',
+    );
+    assert.equal(redirect, `${shop}a?b=c`);
+    assert.equal(await getShop(h3, '-o', '/dev/null', '-w', '%{http_version}'), '2');
+    await assert.rejects(curl(lab, h1, 'http://other.example.com/'), /error: 404/);
+    assert.match((await h3.shoal('route', 'ls')).stdout, /shop\.example\.com .*shop/);
+  });
+
+  it('only an unprivileged HAProxy has the ports', async () => {
+    for (const host of lab.hosts) {
+      const { stdout } = await host.exec('ss', '-Hltnp', 'sport = :80 or sport = :443');
+      const pids = new Set(stdout.match(/(?<=pid=)\d+/g));
+      assert.ok(pids.size > 0);
+      for (const pid of pids) {
+        const status = (await host.exec('cat', `/proc/${pid}/status`)).stdout;
+        assert.match(status, /^Name:\thaproxy\n.*^Uid:(\t[1-9]\d*){4}\n.*^CapEff:\t0+\n/ms);
+      }
+    }
+  });
+
+  it('counts the requests in the metrics of the node', async () => {
+    const count = async () => {
+      const { stdout } = await h2.exec('curl', '-sSf', '--noproxy', '*', 'http://127.0.0.1:9323/metrics');
+      const samples = stdout.matchAll(/^shoal_route_requests_total\{.*"shop\.example\.com".*\} (\d+)$/gm);
+      return [...samples].reduce((sum, [, value]) => sum + Number(value), 0);
+    };
+    const before = await count();
+    await curl(lab, h2, '--cacert', pebble.rootFile, `${shop}[1-25]`);
+    await waitFor('25 more requests', boundMs, async () => {
+      assert.equal(await count(), before + 25);
+      return true;
+    });
+  });
+}
+
+function stackTests(): void {
+  const deploy = async (version: string, updateConfig: object = {}) => {
+    const labels = {
+      'shoal.route': `app.example.org=${webApp.port}`,
+      'shoal.route.certificate': 'wildcard',
+      'shoal.rollout.share': '10%',
+    };
+    // h3 is rebooted later.
+    const placement = { constraints: ['node.hostname != h3'] };
+    const deploy = { replicas: 2, labels, placement, update_config: updateConfig };
+    const web = { ...webApp.compose, environment: { VERSION: version }, deploy };
+    const stack = JSON.stringify({ version: '3.8', services: { web } });
+    await h1.dockerWithInput(stack, 'stack', 'deploy', '--resolve-image', 'never', '-c', '-', 'app');
+  };
+
+  it('is served by every node after a deploy with the docker CLI, without an order', async () => {
+    await h1.docker('secret', 'create', 'wildcard', await newOwnCertificate('first'));
+    await deploy('1');
+    await waitForRunning(h1, 'app_web', 2);
+    await onEachHost(lab, 'the own certificate', (host) => getOwn(host, own));
+    assert.equal(pebble.orders(), 1);
+  });
+
+  it('gets the certificate of `secret update`, and keeps its tasks', async () => {
+    const tasks = async () => (await runningTasks(h1, 'app_web')).map(({ ID }) => ID).sort();
+    const before = await tasks();
+    await h1.shoal('secret', 'update', 'wildcard', await newOwnCertificate('second'));
+    await onEachHost(lab, 'the new certificate', (host) => getOwn(host, own));
+    assert.deepEqual(await tasks(), before);
+  });
+
+  it("sees the client's address, whatever the client claims", async () => {
+    for (const host of lab.hosts) {
+      const answer = await getOwn(host, '-H', 'X-Forwarded-For: 192.0.2.1', `${own}/a/headers`);
+      const seen = JSON.parse(answer.split('\n')[1]!) as Record<string, string>;
+      assert.deepEqual(
+        [seen.url, seen.host, seen['x-forwarded-for'], seen['x-forwarded-proto']],
+        ['/a/headers', 'app.example.org', '10.77.0.1', 'https'],
+      );
+    }
+  });
+
+  it('gets a large upload, and its events arrive while their stream is open', async () => {
+    const file = labFile(lab, 'upload');
+    writeFileSync(file, Buffer.alloc(30_000_000));
+    assert.match(await getOwn(h3, '-m', '60', '-T', file, `${own}/upload`), /\n30000000\n/);
+    await assert.rejects(getOwn(h3, '-m', '2', `${own}/events`), { code: 28, stdout: /^data: \w+\n\n$/ });
+  });
+
+  it('gives an updated task its share of the requests of one connection', async () => {
+    await deploy('2', { order: 'start-first', delay: '1h' });
+    const versions = async () => {
+      const text = await getOwn(h3, '-w', 'connections %{num_connects}\n', `${own}/[1-400]`);
+      assert.equal(text.match(/^connections 1$/gm)?.length, 1);
+      return text.match(/^2$/gm)?.length ?? 0;
+    };
+    await waitFor('the updated task', boundMs, async () => (await versions()) > 0);
+    await waitForRunning(h1, 'app_web', 2);
+    const updated = await versions();
+    assert.ok(updated >= 20 && updated <= 60, `${updated} of 400`);
+  });
+}
+
+function nodeTests(): void {
+  const label = (flag: string, value: string, name: string) => h1.shoal('node', 'update', flag, value, name);
+  const waitForFinding = (pattern: RegExp) =>
+    waitFor(`doctor to say ${pattern}`, boundMs, async () => {
+      assert.match(await outputOf(h1.shoal('doctor')), pattern);
+      return true;
+    });
+
+  it('only labelled nodes run HAProxy when there are some', async () => {
+    await label('--label-add', 'shoal.routes=true', 'h1');
+    await waitForHaproxyOn('h1');
+    await getShop(h1);
+    await assert.rejects(getShop(h2), { code: 7 });
+  });
+
+  it('a missing HAProxy and a taken port are reported, and the nodes serve when these are fixed', async () => {
+    await h2.exec('mount', '--bind', '/dev/null', '/usr/sbin/haproxy');
+    const otherServer = 'busybox httpd -f -p 80 -h /run/lock </dev/null >/dev/null 2>&1 & echo $!';
+    const pid = (await h3.exec('sh', '-c', otherServer)).stdout.trim();
+    await label('--label-rm', 'shoal.routes', 'h1');
+    await waitForFinding(/h2.*HAProxy is not installed[\s\S]*apt-get install haproxy/);
+    await waitForFinding(/h3.*port 80 .*in use/i);
+    await h2.exec('umount', '/usr/sbin/haproxy');
+    await h3.exec('kill', pid);
+    await onEachHost(lab, 'HTTPS', (host) => getShop(host));
+  });
+
+  it('doctor reports a port that the firewall of a host closes', async () => {
+    await h3.exec('iptables', '-D', 'lab-input', '-p', 'tcp', '--dport', '443', '-j', 'ACCEPT');
+    await waitForFinding(/h3.*443/);
+    await lab.script('firewall', 'h3');
+    await waitForFinding(/nothing found/);
+  });
+}
+
+function faultTests(): void {
+  it('the next leader completes a renewal during which the leader is killed', async () => {
+    const url = 'https://brief.example.com/';
+    const brief = await startLabPebble(lab, { port: 14_001, lifetimeSeconds: 24 });
+    await h1.shoal('service', 'rm', 'shop');
+    await pointAtAllHosts(lab, 'brief.example.com');
+    await h1.shoal('swarm', 'update', '--acme-agree', ...brief.flags);
+    await create(h1, 'brief', '--route', 'brief.example.com=80', '--stop-signal', 'KILL', ...webServer());
+    const serial = (host: LabHost) => serialAt(lab, host, url, brief.rootFile);
+    const [first] = await onEachHost(lab, 'the first certificate', serial);
+    const leader = await leaderHost(lab, h1);
+
+    // The authority's request for the challenge is held up, so that the order is open when the leader dies.
+    const rule = ['OUTPUT', '-p', 'tcp', '--dport', '80', '-j', 'DROP'];
+    await lab.script('exec', 'sw', 'iptables', '-A', ...rule);
+    const validations = brief.validations();
+    await waitClosely('the renewal to begin', boundMs, () => brief.validations() > validations);
+    await leader.killShoald();
+    const orders = brief.orders();
+    await lab.script('exec', 'sw', 'iptables', '-D', ...rule);
+
+    const renewed = (host: LabHost) => serial(host).then((now) => now !== first && now);
+    const survivors = lab.hosts.filter((host) => host !== leader);
+    for (const host of survivors) await waitFor(`the renewal on ${host.name}`, boundMs, () => renewed(host));
+    assert.equal(brief.orders(), orders, 'the open order was continued');
+    await leader.startShoald();
+    await onEachHost(lab, 'the renewed certificate', renewed);
+    await h1.shoal('service', 'rm', 'brief');
+  });
+
+  it('a worker serves after a reboot while all managers are down, and its disk has no readable key', async () => {
+    await h1.shoal('node', 'demote', 'h3');
+    await waitFor('h3 to be a worker', boundMs, async () => !(await swarmOf(h3)).ControlAvailable);
+    await Promise.all([h1.killShoald(), h2.killShoald()]);
+    await h3.powerOff();
+
+    const pem = readFileSync(ownFiles.key, 'utf8');
+    const secret = Buffer.from(createPrivateKey(pem).export({ format: 'jwk' }).d!, 'base64url');
+    const files = readdirSync(h3.dataDir, { recursive: true, withFileTypes: true })
+      .filter((entry) => entry.isFile())
+      .map((entry) => join(entry.parentPath, entry.name));
+    const readable = [...files, h3.logPath].filter((path) =>
+      [secret, pem.split('\n')[1]!].some((form) => readFileSync(path).includes(form)),
+    );
+    assert.deepEqual(readable, []);
+
+    await h3.powerOn();
+    await h3.startShoald();
+    await waitFor('HTTPS on h3', boundMs, () => getOwn(h3, own));
+    await Promise.all([h1.startShoald(), h2.startShoald()]);
+  });
+}
+
+function withoutRoutesTests(): void {
+  it('HAProxy ends with the last route', async () => {
+    await waitFor('the removal', boundMs, () => h1.shoal('stack', 'rm', 'app'));
+    await waitForHaproxyOn();
+  });
+
+  it("the documentation's stack with Traefik loses no request during a rolling update", async function () {
+    if (!isInstalled('traefik', condaPrograms)) return this.skip();
+    await loadTraefikImage(lab.hosts, 'traefik:v3.7');
+    const page = readFileSync(join(repositoryRoot, 'docs/services.md'), 'utf8');
+    const [, stack = ''] = /^### Traefik\n[\s\S]*?```yaml\n([\s\S]*?)```/m.exec(page) ?? [];
+    await h1.shoalWithInput(stack, 'stack', 'deploy', '-d', '--resolve-image', 'never', '-c', '-', 'edge');
+    await waitForRunning(h1, 'edge_shop', 3);
+    await onEachHost(lab, 'Traefik', (host) => curl(lab, host, 'http://shop.example.com/'));
+
+    const load = startLoad([lab.scriptPath, 'exec', 'sw'], lab.environment, 'shop.example.com', 80, 100, 4);
+    const updated = await outputOf(
+      h1.shoal('service', 'update', '--force', '--update-monitor', '1s', 'edge_shop'),
+    );
+    const { failures, succeeded, servers } = await load.finish();
+    assert.match(updated, /converged/);
+    assert.deepEqual(failures, []);
+    assert.ok(succeeded > 200 && Object.keys(servers).length > 3, JSON.stringify(servers));
+  });
+}

@@ -1,0 +1,77 @@
+/**
+ * A web application for tasks behind routes, written as users write them: Node's HTTP server with its default settings,
+ * which finishes its requests on SIGTERM. The first line of each answer is the container's host name.
+ *
+ * - A path that ends with /headers: the second line has the request's path and headers as JSON.
+ * - A path that ends with /events: an event stream with one event, which stays open.
+ * - Any other path: the second line has the number of bytes in the request's body, and the third the variable VERSION.
+ * - A websocket on any path: each message comes back after the host name and a space.
+ */
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
+import { createRequire } from 'node:module';
+import { hostname } from 'node:os';
+import { dirname } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { WebSocketServer } from 'ws';
+
+const port = 3000;
+/** Where the containers have Node.js and this program. */
+const paths = { node: '/node', program: '/web-app.mjs' } as const;
+const mounts = [
+  [process.execPath, paths.node],
+  [fileURLToPath(import.meta.url), paths.program],
+  [dirname(createRequire(import.meta.url).resolve('ws')), '/node_modules/ws'],
+  ['/lib', '/lib'],
+  ['/lib64', '/lib64'],
+] as const;
+const command = [paths.node, paths.program];
+const healthCheck = `nc 127.0.0.1 ${port} </dev/null`;
+
+/** How to run the application in the image `busybox:lab`. A task's host name is its id. */
+export const webApp = {
+  port,
+  /** The last arguments of `service create`. */
+  arguments: [
+    ...mounts.flatMap(([source, target]) => ['--mount', `type=bind,source=${source},target=${target},ro`]),
+    ...['--health-cmd', healthCheck, '--health-interval', '10s', '--health-timeout', '20s'],
+    ...['--health-start-period', '60s', '--health-start-interval', '500ms'],
+    ...['--hostname', '{{.Task.ID}}', 'busybox:lab', ...command],
+  ],
+  /** The keys of a service in a compose file. */
+  compose: {
+    image: 'busybox:lab',
+    command,
+    hostname: '{{.Task.ID}}',
+    volumes: mounts.map(([source, target]) => `${source}:${target}:ro`),
+    healthcheck: { test: healthCheck, interval: '1s', timeout: '20s', start_period: '60s' },
+  },
+} as const;
+
+function serve(): void {
+  const name = hostname();
+  const answer = (request: IncomingMessage, response: ServerResponse, bytes: number): void => {
+    const { url = '', headers } = request;
+    if (url.endsWith('/headers')) response.end(`${name}\n${JSON.stringify({ url, ...headers })}\n`);
+    else if (!url.endsWith('/events')) response.end(`${name}\n${bytes}\n${process.env.VERSION ?? ''}\n`);
+    else response.writeHead(200, { 'Content-Type': 'text/event-stream' }).write(`data: ${name}\n\n`);
+  };
+  const server = createServer((request, response) => {
+    let bytes = 0;
+    request.on('data', (chunk: Buffer) => {
+      bytes += chunk.length;
+    });
+    request.on('end', () => answer(request, response, bytes));
+  });
+  const websockets = new WebSocketServer({ server });
+  websockets.on('connection', (socket) => {
+    socket.on('error', () => socket.terminate());
+    socket.on('message', (message) => socket.send(`${name} ${message.toString()}`));
+  });
+  server.listen(port);
+  process.on('SIGTERM', () => {
+    server.close();
+    for (const socket of websockets.clients) socket.close(1001);
+  });
+}
+
+if (process.argv[1] === paths.program) serve();
