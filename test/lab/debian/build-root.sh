@@ -8,7 +8,7 @@ root=$folder/$(sha256sum <"$0" | cut -c1-12)
 # A server before Shoal is installed. apt takes the dependencies of Shoal's package from this list, because the hosts reach no mirror.
 packages=(
   systemd-sysv dbus docker.io docker-cli ufw firewalld
-  nftables iptables iproute2 conntrack kmod ca-certificates curl procps wireguard-tools
+  nftables iptables iproute2 conntrack kmod ca-certificates curl procps wireguard-tools haproxy
   # For a kernel without WireGuard.
   wireguard-go
 )

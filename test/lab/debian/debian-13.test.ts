@@ -8,9 +8,10 @@ import { type Load, startLoad } from '../clients/http-load.ts';
 import { realImage } from '../images/real-images.ts';
 import { type Registry, registryAddress, startRegistry } from '../images/registry.ts';
 import { repositoryRoot, waitFor } from '../lab.ts';
+import { startPebble } from '../routes/pebble.ts';
 import { type DebianHost, DebianLab, debianLabMissing } from './debian-lab.ts';
 import { buildDebianPackage } from './debian-package.ts';
-import { firewallScript, readmeCommands } from './documented-commands.ts';
+import { firewallScript, readmeCommands, readmeHttpsCommands } from './documented-commands.ts';
 
 const minuteMs = 60_000;
 const lab = new DebianLab('shoal-debian', 3);
@@ -107,6 +108,34 @@ async function assertKernelsAreAsDesired(): Promise<void> {
       return true;
     });
   }
+}
+
+/** Follows the README behind ufw and firewalld, with pebble as the authority. */
+async function assertRouteWorks(): Promise<void> {
+  const name = 'shop.example.com';
+  const onSwitch = (...command: string[]) => lab.onSwitch(...command);
+  const folder = join(lab.sharedDir, 'pebble');
+  const { flags, rootFile } = await startPebble({ folder, onSwitch, switchAddress: '10.0.0.1' });
+  await lab.setName(name, ...lab.hosts.map(({ address }) => address));
+  // The stack publishes port 80.
+  await h2.shell('shoal stack rm app');
+  const commands = readmeHttpsCommands(flags.map((flag) => flag.replace(lab.sharedDir, '/mnt')));
+  await h2.shell(
+    commands
+      .slice(0, -1)
+      .join('\n')
+      .replace('nginx:alpine', `--with-registry-auth ${registryAddress}/nginx:2`),
+  );
+  const curl = ['curl', '-sSf', '--noproxy', '*', '-m', '10', '--cacert', rootFile, `https://${name}/`];
+  const request = ({ address }: DebianHost) => onSwitch(...curl, '--connect-to', `::${address}:`);
+  for (const host of lab.hosts) await waitFor(`HTTPS on ${host.name}`, minuteMs, () => request(host));
+
+  const processes = () => h1.shell('pgrep -x haproxy');
+  const before = await processes();
+  await h1.shell(`${installCommand()} --reinstall`);
+  await request(h1);
+  assert.equal(await processes(), before);
+  assert.doesNotMatch(await h1.shell('journalctl -b -u shoald'), /left-over|remains running/);
 }
 
 describe('lab: Debian 13 with systemd', function () {
@@ -279,9 +308,12 @@ describe('lab: Debian 13 with systemd', function () {
       assert.match(await as('docker'), /Swarm: active/);
     });
 
+    it("serves a route over HTTPS with Debian's HAProxy, also through an upgrade", assertRouteWorks);
+
     it('leaves only the state of a member behind when it is purged', async () => {
       assert.match(await h1.shell('apt-get purge --yes shoal'), /is kept in \/var\/lib\/shoal/);
-      const lists = 'ps -eo comm; nft list tables; ls /run; find /etc/systemd /var/lib/systemd';
+      const lists =
+        'ps -eo comm; ps -o args -C haproxy; nft list tables; ls /run; find /etc/systemd /var/lib/systemd';
       assert.doesNotMatch(await h1.shell(lists), /shoal/);
       // The engine keeps its own rules for the bridges of the containers that still run.
       assert.doesNotMatch(await h1.shell('iptables -S; ip6tables -S'), /SHOAL/);

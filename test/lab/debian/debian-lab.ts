@@ -15,7 +15,9 @@ const bootTimeoutMs = 180_000;
 
 /** Returns why these hosts can't run on this machine; undefined when they can. */
 export function debianLabMissing(): string | undefined {
-  const missing = ['mmdebstrap', 'systemd-nspawn'].filter((program) => !existsSync(`/usr/bin/${program}`));
+  const missing = ['mmdebstrap', 'systemd-nspawn', 'pebble'].filter(
+    (program) => !existsSync(`/usr/bin/${program}`),
+  );
   return labMissing() ?? (missing.length > 0 ? `the lab needs ${missing.join(', ')}` : undefined);
 }
 
@@ -128,6 +130,11 @@ export class DebianLab {
   /** Runs a command on the switch, which is a client on the hosts' LAN. */
   onSwitch(...command: string[]): Promise<Output> {
     return runWords([...this.enterSwitch, ...command]);
+  }
+
+  /** Sets what the hosts' resolver answers for `name`. */
+  async setName(name: string, ...addresses: string[]): Promise<void> {
+    await runWords([...this.#labCommand, 'name', name, ...addresses]);
   }
 
   async down(): Promise<void> {
