@@ -4,8 +4,8 @@
  */
 import { parseArgs } from 'node:util';
 import { DnsProcess } from '../agent/network/dns/dns-process.ts';
+import { moveToOwnScope } from '../proto/runtime/detached-process.ts';
 import { setProcessName } from './daemon/service/process-name.ts';
-import { moveToOwnScope } from './daemon/service/systemd.ts';
 import { realClock } from './runtime.ts';
 
 const { values } = parseArgs({ options: { socket: { type: 'string' }, version: { type: 'string' } } });

@@ -4,8 +4,8 @@
  */
 import { parseArgs } from 'node:util';
 import { startRelay } from '../agent/docker-socket/relay.ts';
+import { moveToOwnScope } from '../proto/runtime/detached-process.ts';
 import { setProcessName } from './daemon/service/process-name.ts';
-import { moveToOwnScope } from './daemon/service/systemd.ts';
 import { realClock } from './runtime.ts';
 
 const { directory } = parseArgs({ options: { directory: { type: 'string' } } }).values;

@@ -4,7 +4,7 @@
  */
 import { chmod, mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { connected, startDetached } from '../../proto/runtime/detached-process.ts';
+import { connected, moveToOwnScope, startDetached } from '../../proto/runtime/detached-process.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { runProgram } from '../../proto/runtime/run-program.ts';
@@ -105,12 +105,16 @@ export class HaproxyProcess {
       master,
     ];
     const findWorker = async () => (await this.#processes()) && this.worker();
-    await startDetached(command, this.#clock, findWorker, (reason) => new Error(reason)).catch(
-      async (error) => {
-        const reason = (await this.#whyNotStarted(program)) || `it ${messageOf(error)}`;
-        throw new CannotServe(`HAProxy does not start: ${reason}`, `remove the cause, ${otherNodes}`);
-      },
-    );
+    const { pid, connection: worker } = await startDetached(
+      command,
+      this.#clock,
+      findWorker,
+      (reason) => new Error(reason),
+    ).catch(async (error) => {
+      const reason = (await this.#whyNotStarted(program)) || `it ${messageOf(error)}`;
+      throw new CannotServe(`HAProxy does not start: ${reason}`, `remove the cause, ${otherNodes}`);
+    });
+    await moveToOwnScope('shoal-routes', "HAProxy for Shoal's routes", [pid!, worker.pid]);
   }
 
   /** A detached process has no output, so this repeats the start in the foreground. */

@@ -1,6 +1,8 @@
 /** Starts the programs that keep running while shoald restarts, and connects to their Unix sockets. */
-import { spawn } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { createConnection, type Socket } from 'node:net';
+import { promisify } from 'node:util';
 import { messageOf } from './errors.ts';
 import { type Clock, delay } from './runtime.ts';
 
@@ -49,4 +51,37 @@ export function connected(path: string): Promise<Socket | undefined> {
     socket.on('error', () => resolve(undefined));
     socket.once('connect', () => resolve(socket));
   });
+}
+
+/**
+ * Moves processes from shoald.service into the unit NAME-PID.scope. They are meant to outlive the daemon, and systemd warns
+ * at each start about processes that are left in a service. If the move fails, for example without D-Bus, only that warning remains.
+ */
+export async function moveToOwnScope(name: string, description: string, pids = [process.pid]): Promise<void> {
+  const properties = [
+    ['PIDs', 'au', String(pids.length), ...pids.map(String)],
+    ['Description', 's', description],
+    // At a shutdown of the host, tasks need these processes until they have stopped.
+    ['DefaultDependencies', 'b', 'false'],
+    ['CollectMode', 's', 'inactive-or-failed'],
+  ];
+  const systemd = [
+    'org.freedesktop.systemd1',
+    '/org/freedesktop/systemd1',
+    'org.freedesktop.systemd1.Manager',
+  ];
+  const method = ['StartTransientUnit', 'ssa(sv)a(sa(sv))', `${name}-${pids[0]}.scope`, 'fail'];
+  try {
+    if (!/\/shoald\.service$/m.test(readFileSync('/proc/self/cgroup', 'utf8'))) return;
+    await promisify(execFile)('busctl', [
+      'call',
+      ...systemd,
+      ...method,
+      String(properties.length),
+      ...properties.flat(),
+      '0',
+    ]);
+  } catch {
+    // The processes work in either unit.
+  }
 }

@@ -1,6 +1,6 @@
 /** What Shoal's programs exchange with systemd when it runs them as a service. Without systemd, nothing here has an effect. */
 import { execFile } from 'node:child_process';
-import { fstatSync, readFileSync } from 'node:fs';
+import { fstatSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 
@@ -28,37 +28,4 @@ export function takeReadyNotifier(): () => Promise<void> {
       throw new ShoalError('unavailable', message, { cause: error });
     });
   };
-}
-
-/**
- * Moves this process from shoald.service into the unit NAME-PID.scope. It is meant to outlive the daemon, and systemd warns
- * at each start about processes that are left in a service. If the move fails, for example without D-Bus, only that warning remains.
- */
-export async function moveToOwnScope(name: string, description: string): Promise<void> {
-  const properties = [
-    ['PIDs', 'au', '1', String(process.pid)],
-    ['Description', 's', description],
-    // At a shutdown of the host, tasks need this process until they have stopped.
-    ['DefaultDependencies', 'b', 'false'],
-    ['CollectMode', 's', 'inactive-or-failed'],
-  ];
-  const systemd = [
-    'org.freedesktop.systemd1',
-    '/org/freedesktop/systemd1',
-    'org.freedesktop.systemd1.Manager',
-  ];
-  const method = ['StartTransientUnit', 'ssa(sv)a(sa(sv))', `${name}-${process.pid}.scope`, 'fail'];
-  try {
-    if (!/\/shoald\.service$/m.test(readFileSync('/proc/self/cgroup', 'utf8'))) return;
-    await run('busctl', [
-      'call',
-      ...systemd,
-      ...method,
-      String(properties.length),
-      ...properties.flat(),
-      '0',
-    ]);
-  } catch {
-    // The process works in either unit.
-  }
 }
