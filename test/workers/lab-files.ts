@@ -24,7 +24,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/compose/builds': { seconds: 80 },
   'lab/compose/compose': { seconds: 84 },
   'lab/dashboard/dashboard': { seconds: 65, feature: 'the dashboard' },
-  'lab/debian/debian-13': { seconds: 149, needsQuiet: true },
+  'lab/debian/debian-13': { seconds: 160, needsQuiet: true },
   'lab/debian/doctor-firewalls': { seconds: 196 },
   'lab/docker/bad-requests': { seconds: 10 },
   'lab/docker/docker-cli': { seconds: 30, feature: 'the stock docker command' },
