@@ -83,9 +83,11 @@ async function measureChanges(
   { runs = defaultRuns, progress }: BenchOptions,
 ): Promise<Metric[]> {
   await cluster.waitUntilServed(someUrls);
+  // Nodes change their routes in alphabetical order, so this one is the slowest.
+  const watched = hosts.slice(0, -1).sort().at(-1)!;
   const samples = { added: [] as number[], removed: [] as number[], route: [] as number[] };
   for (let run = 1; run <= runs; run += 1) {
-    const { addedMs, removedMs } = await changeTask(cluster, hosts[0]!);
+    const { addedMs, removedMs } = await changeTask(cluster, watched);
     const routeMs = await changeRoute(cluster, [...hosts.slice(0, -1), hostName(`${layout}-${run}`)]);
     samples.added.push(addedMs);
     samples.removed.push(removedMs);

@@ -22,6 +22,13 @@ describe('the syntax of routes', () => {
     it(`reads ${text}`, () => assert.equal(formatRoutes(routesOf({ 'shoal.route': text })), normal));
   }
 
+  it('parses the same labels once, and again when their value has changed', () => {
+    const labels = { 'shoal.route': 'a.example=1' };
+    assert.equal(routesOf(labels), routesOf(labels));
+    labels['shoal.route'] = 'b.example=2';
+    assert.equal(formatRoutes(routesOf(labels)), 'b.example=2');
+  });
+
   for (const [text, fault] of [
     ['shop.example.com', /lacks the port .* shop\.example\.com=3000/],
     ['shop.example.com=0', /port from 1 to 65535/],
