@@ -82,6 +82,20 @@ export function serverCommands(actual: ActualServers, backends: readonly Backend
   return { commands, disabled };
 }
 
+/** Half of HAProxy's buffer. */
+const longestLine = 8_000;
+
+/** Joins commands about servers into few lines: a new task of a service with 1,000 routes needs 2,000 commands. */
+export function inBatches(commands: readonly Command[]): Command[] {
+  const lines: string[] = [];
+  for (const { text } of commands) {
+    const last = lines.at(-1);
+    if (last === undefined || last.length + text.length >= longestLine) lines.push(text);
+    else lines[lines.length - 1] = `${last};${text}`;
+  }
+  return lines.map((text) => ({ text, success: /^(\s|New server registered\.)*$/ }));
+}
+
 /** `listing`: the response to `show map`. */
 export function mapCommands(path: string, listing: string, wanted: ReadonlyMap<string, string>): Command[] {
   const actual = new Map(rowsOf(listing).map(([, key = '', value]) => [key, value]));

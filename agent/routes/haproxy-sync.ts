@@ -8,6 +8,7 @@ import { type Clock, delay, type Log } from '../../proto/runtime/runtime.ts';
 import type { DesiredService } from '../network/desired-state.ts';
 import {
   certificateCommands,
+  inBatches,
   mapCommands,
   parseBusyServers,
   parseServers,
@@ -145,7 +146,8 @@ export class HaproxySync {
     const servers = parseServers(await this.#process.ask('show servers state'));
     const before = new Set(this.#unused);
     this.#unused = [...servers].flatMap(([id, { isEnabled }]) => (isEnabled ? [] : id));
-    for (const id of this.#unused) if (before.has(id)) await this.#process.ask(`del server ${id}`);
+    const deletions = this.#unused.filter((id) => before.has(id)).map((id) => ({ text: `del server ${id}` }));
+    for (const { text } of inBatches(deletions)) await this.#process.ask(text);
     return this.#unused.length > 0;
   }
 
@@ -194,7 +196,7 @@ export class HaproxySync {
       backends.filter(({ name }) => present.has(name)),
     );
     this.#disabled = [...this.#disabled, ...disabled];
-    return this.#process.run(commands);
+    return this.#process.run(inBatches(commands));
   }
 
   /** False when only a reload can do it. A host is redirected to HTTPS only while it has a certificate. */

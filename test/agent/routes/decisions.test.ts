@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import type { DispatcherClient } from '../../../agent/dispatcher-client.ts';
-import { mapCommands, serverCommands } from '../../../agent/routes/haproxy-commands.ts';
+import { inBatches, mapCommands, serverCommands } from '../../../agent/routes/haproxy-commands.ts';
 import { routeTableOf } from '../../../agent/routes/route-table.ts';
 import { RoutesWatch } from '../../../agent/routes/routes-watch.ts';
 import { withRoutesUpdate } from '../../../agent/routes/served-state.ts';
@@ -149,6 +149,25 @@ describe("commands for HAProxy's socket", () => {
       ],
     );
     assert.deepEqual(disabled, ['a/old', 'gone/x']);
+  });
+
+  it('add a task to 1,000 routes in a few lines, which keep the order and notice a failure', () => {
+    const servers = new Map([['10.0.0.9:80', 1]]);
+    const backends = Array.from({ length: 1_000 }, (_, at) => ({
+      name: `b${at}`,
+      route: '',
+      service: '',
+      servers,
+    }));
+    const { commands } = serverCommands(new Map(), backends);
+    const batches = inBatches(commands);
+    assert.ok(batches.length < 25 && batches.every(({ text }) => text.length <= 8_000));
+    assert.deepEqual(
+      batches.flatMap(({ text }) => text.split(';')),
+      commands.map(({ text }) => text),
+    );
+    assert.match('New server registered.\n\n\nNew server registered.\n\n\n', batches[0]!.success!);
+    assert.doesNotMatch('New server registered.\n\n\nNo such server.\n\n', batches[0]!.success!);
   });
 
   it('change only the entries of a map that differ', () => {
