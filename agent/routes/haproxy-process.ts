@@ -2,6 +2,7 @@
  * The adapter for HAProxy's processes, sockets and files. A master process runs as root and has no port; it starts an
  * unprivileged worker for each configuration. Both keep running when shoald exits.
  */
+import { existsSync } from 'node:fs';
 import { chmod, mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { connected, moveToOwnScope, startDetached } from '../../proto/runtime/detached-process.ts';
@@ -32,9 +33,10 @@ export function haproxyFolder(runDir: string): string {
   return join(runDir, 'routes');
 }
 
-/** For a node that leaves its swarm while its agent does not run, as on a locked manager. */
-export function endHaproxy(runDir: string, clock: Clock): Promise<void> {
-  return new HaproxyProcess(haproxyFolder(runDir), clock).end(() => false);
+/** For a node whose agent does not look after HAProxy: it is locked, or has lost its networks between hosts. */
+export async function endHaproxy(runDir: string, clock: Clock): Promise<void> {
+  const folder = haproxyFolder(runDir);
+  if (existsSync(folder)) await new HaproxyProcess(folder, clock).end(() => false);
 }
 
 export class HaproxyProcess {

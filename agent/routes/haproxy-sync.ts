@@ -33,7 +33,7 @@ import {
   programOnPort,
 } from './host-checks.ts';
 import { addCounters, type Counters, parseCounters } from './route-counters.ts';
-import type { Backend, RouteProblem } from './route-table.ts';
+import { addressOfServer, type Backend, type RouteProblem } from './route-table.ts';
 import { certificateProblem, type ServedState } from './served-state.ts';
 
 /** How long requests in progress delay the stop of their task. A websocket uses all of it. */
@@ -140,14 +140,20 @@ export class HaproxySync {
 
   /**
    * Deletes the servers that were already disabled at the last call, so that no request is about to use them. HAProxy
-   * refuses that while a server has connections. Resolves with whether any may be left.
+   * refuses that while a server has connections, so those to tasks that are gone are closed: a request to a node that
+   * has lost power would wait for a quarter of an hour. Resolves with whether any may be left.
    */
-  async deleteUnusedServers(): Promise<boolean> {
+  async deleteUnusedServers(taskAddresses: ReadonlySet<string>): Promise<boolean> {
     const servers = parseServers(await this.#process.ask('show servers state'));
     const before = new Set(this.#unused);
     this.#unused = [...servers].flatMap(([id, { isEnabled }]) => (isEnabled ? [] : id));
-    const deletions = this.#unused.filter((id) => before.has(id)).map((id) => ({ text: `del server ${id}` }));
-    for (const { text } of inBatches(deletions)) await this.#process.ask(text);
+    const deletions = this.#unused
+      .filter((id) => before.has(id))
+      .flatMap((id) => [
+        ...(taskAddresses.has(addressOfServer(id)) ? [] : [`shutdown sessions server ${id}`]),
+        `del server ${id}`,
+      ]);
+    for (const { text } of inBatches(deletions.map((text) => ({ text })))) await this.#process.ask(text);
     return this.#unused.length > 0;
   }
 

@@ -15,7 +15,13 @@ import { haproxyFolder } from './haproxy-process.ts';
 import { HaproxySync } from './haproxy-sync.ts';
 import { CannotServe, type HaproxyOptions } from './host-checks.ts';
 import { figuresOf } from './route-counters.ts';
-import { type RouteProblem, type RouteTable, routedServices, routeTableOf } from './route-table.ts';
+import {
+  type RouteProblem,
+  type RouteTable,
+  routedServices,
+  routeTableOf,
+  taskAddressesOf,
+} from './route-table.ts';
 import { RoutesWatch } from './routes-watch.ts';
 import { readServedFile, removeServedFile, writeServedFile } from './served-file.ts';
 import { type ServedState, withRoutesUpdate } from './served-state.ts';
@@ -229,7 +235,8 @@ export class RouteServer {
     await this.#save();
     const nowMs = this.#options.clock.monotonicMs();
     if (nowMs < (this.#cleanUpAtMs ?? Infinity)) return;
-    this.#cleanUpAtMs = (await this.#haproxy.deleteUnusedServers()) ? nowMs + cleanUpMs : undefined;
+    const hasMore = await this.#haproxy.deleteUnusedServers(taskAddressesOf(this.#routed));
+    this.#cleanUpAtMs = hasMore ? nowMs + cleanUpMs : undefined;
   }
 
   async #end(waitMs: number, isUrgent: () => boolean): Promise<void> {

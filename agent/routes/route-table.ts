@@ -61,6 +61,20 @@ export function routeTableOf(desired: DesiredDataPlane): RouteTable {
   return { backends: [...byRoute.values()].sort((a, b) => (a.route < b.route ? -1 : 1)), problems };
 }
 
+/** The addresses of the services' tasks, also of those that are draining. */
+export function taskAddressesOf(services: readonly DesiredService[]): Set<string> {
+  return new Set(
+    services.flatMap(({ endpoints }) =>
+      endpoints.flatMap(({ addresses }) => Object.values(addresses).flat()),
+    ),
+  );
+}
+
+/** `id`: BACKEND/ADDRESS:PORT */
+export function addressOfServer(id: string): string {
+  return id.slice(id.indexOf('/') + 1, id.lastIndexOf(':'));
+}
+
 function serversOf(
   endpoints: readonly Endpoint[],
   networkId: string,

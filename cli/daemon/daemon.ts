@@ -371,7 +371,7 @@ export class Daemon implements ApiHost {
     this.#addresses.clear();
     // When the agent did not run, its containers remain: the stored id lets the next start remove them.
     if (wasMember) forgetNodeId(runDir);
-    else await endHaproxy(runDir, this.clock);
+    await endHaproxy(runDir, this.clock);
     return kept;
   }
 

@@ -140,19 +140,10 @@ export function refusal({ type, detail, retryAfterMs }: Problem, host: string, f
 }
 
 /** The most likely reason in DNS. None of them is certain, because nodes may be behind NAT or a load balancer. */
-function wrongAddress({ addresses, servers }: Findings): { finding: string; remedy: string } | undefined {
-  const nodeAt = (address: string) => servers.find((node) => addressesOf(node).includes(address));
-  for (const address of addresses) {
-    const node = nodeAt(address);
-    if (node === undefined || (node.Status.State !== 'down' && node.RouteServer?.IsServing !== false))
-      continue;
-    const state = node.Status.State === 'down' ? 'is down' : 'does not serve routes';
-    return {
-      finding: `${address} is node ${node.Description.Hostname}, which ${state}`,
-      remedy: `repair that node or remove ${address} from DNS`,
-    };
-  }
-  const foreign = addresses.filter((address) => !nodeAt(address));
+function wrongAddress({ addresses, servers }: Findings): Finding | undefined {
+  const failed = addresses.map((address) => failedNodeAt(address, servers)).find(Boolean);
+  if (failed) return failed;
+  const foreign = addresses.filter((address) => !nodeAt(address, servers));
   const ipv6 = foreign.find(isIpv6);
   if (ipv6) {
     return {
@@ -165,6 +156,40 @@ function wrongAddress({ addresses, servers }: Findings): { finding: string; reme
     finding: `${foreign[0]} is no address of a node that serves routes`,
     remedy: `point the name to a node, or forward port 80 of ${foreign[0]} to one`,
   };
+}
+
+/** A fault when all addresses of a name are those of failed nodes, so that a validation is certain to fail. */
+export function onlyFailedNodes(
+  addresses: readonly string[],
+  servers: readonly ClusterNode[],
+): Fault | undefined {
+  const [first, ...others] = addresses.map((address) => failedNodeAt(address, servers));
+  if (!first || others.includes(undefined)) return undefined;
+  return {
+    kind: 'name',
+    Message: `the name leads to no working node: ${first.finding}`,
+    Remedy: first.remedy,
+  };
+}
+
+interface Finding {
+  readonly finding: string;
+  readonly remedy: string;
+}
+
+function failedNodeAt(address: string, servers: readonly ClusterNode[]): Finding | undefined {
+  const node = nodeAt(address, servers);
+  if (node === undefined || (node.Status.State !== 'down' && node.RouteServer?.IsServing !== false))
+    return undefined;
+  const state = node.Status.State === 'down' ? 'is down' : 'does not serve routes';
+  return {
+    finding: `${address} is node ${node.Description.Hostname}, which ${state}`,
+    remedy: `repair that node or remove ${address} from DNS`,
+  };
+}
+
+function nodeAt(address: string, servers: readonly ClusterNode[]): ClusterNode | undefined {
+  return servers.find((node) => addressesOf(node).includes(address));
 }
 
 function addressesOf({ Status, HostNetworks = [] }: ClusterNode): string[] {

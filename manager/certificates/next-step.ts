@@ -5,7 +5,7 @@ import type { Fault } from './faults.ts';
 
 const minuteMs = 60_000;
 const dayMs = 24 * 60 * minuteMs;
-/** At most four validations fail in an hour. Let's Encrypt allows five, so one is left for `shoal route retry`. */
+/** Unless a user retries, at most four validations fail in an hour. Let's Encrypt allows five. */
 const refusalWaitMinutes = [1, 5, 15, 40, 60, 120, 360];
 const longestRetryAfterMs = 7 * dayMs;
 
@@ -22,14 +22,18 @@ export type Step =
   | { readonly do: 'order'; readonly at: number };
 
 export function nextStep(
-  { Own, Issued, Order, Failure }: HostCertificate,
+  { Own, Issued, Order, Failure, IsRenewalRequested }: HostCertificate,
   { agreement, isRouted }: { readonly agreement: Agreement | undefined; readonly isRouted: boolean },
   present: Present,
 ): Step {
   // A route that comes back continues its order and its back-off.
   if (!isRouted) return { do: 'nothing' };
   if (Own || !agreement) return { do: Order || Failure ? 'clear' : 'nothing' };
-  if (Issued?.Directory === agreement.directory && Order?.Directory !== agreement.directory) {
+  if (
+    Issued?.Directory === agreement.directory &&
+    Order?.Directory !== agreement.directory &&
+    !IsRenewalRequested
+  ) {
     const at = renewalTime(Issued, present.now);
     if (at > present.now) return Order || Failure ? { do: 'clear' } : { do: 'order', at };
   }

@@ -28,6 +28,7 @@ import {
   type Fault,
   isTemporary,
   noServingNode,
+  onlyFailedNodes,
   printable,
   privateName,
   refusal,
@@ -103,7 +104,8 @@ export class OrderAttempt {
     if (!mayAnswer()) return noServingNode;
     const addresses = await resolver.addresses(this.#host);
     this.#addresses = addresses ?? [];
-    return addresses?.length === 0 ? unknownName(this.#host) : undefined;
+    if (addresses?.length === 0) return unknownName(this.#host);
+    return onlyFailedNodes(this.#addresses, chosenRouteServers(this.#options.store));
   }
 
   async #complete(session: Session): Promise<Fault | undefined> {
@@ -202,7 +204,13 @@ export class OrderAttempt {
       Chain: chain.join(''),
       ReceivedAt: new Date(this.#options.clock.now()).toISOString(),
     };
-    await this.#save({ Issued, Order: undefined, Failure: undefined, Private: { Key } });
+    await this.#save({
+      Issued,
+      IsRenewalRequested: undefined,
+      Order: undefined,
+      Failure: undefined,
+      Private: { Key },
+    });
     return undefined;
   }
 

@@ -2,14 +2,16 @@
  * Checks what a user's changes would do to routes. In: the changes of one entry, from whichever request. Out: an error when
  * they would take a route's certificate or ports away, or name a certificate that is of no use.
  */
+
 import { isIngressPort } from '../../proto/networks/published-ports.ts';
 import type { Service, ServiceSpec } from '../../proto/objects/objects.ts';
 import { optionLabel } from '../../proto/options/service-options.ts';
 import { hasRoutes } from '../../proto/routes/route.ts';
-import { httpPort, httpsPort } from '../../proto/routes/settings.ts';
+import { servesRoutesLabel } from '../../proto/routes/settings.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change } from '../model/change.ts';
 import { certificateSecrets } from '../model/routes/certificate-secrets.ts';
+import { publishedRoutePorts } from '../model/routes/route-servers.ts';
 import type { View } from '../model/view.ts';
 import { SpeculativeView } from '../store/speculative-view.ts';
 import { ownCertificatesOf } from './own-certificates.ts';
@@ -26,7 +28,7 @@ export function checkRouteChanges(before: View, changes: readonly Change[]): voi
     return secret ? before.find('service', 'certificateSecret', secret.Spec.Name) : [];
   });
   const ids = [
-    ...changed.filter(({ Spec }) => hasRoutes(Spec) || routePortsOf(Spec).length > 0),
+    ...changed.filter(({ Spec }) => hasRoutes(Spec) || publishedRoutePorts(Spec).length > 0),
     ...secretUsers,
   ].map(({ ID }) => ID);
   if (ids.length === 0) return;
@@ -41,21 +43,21 @@ export function checkRouteChanges(before: View, changes: readonly Change[]): voi
   }
 }
 
-function routePortsOf(spec: ServiceSpec | undefined): number[] {
-  return (spec?.EndpointSpec?.Ports ?? [])
-    .filter((port) => isIngressPort(port) && (port.Protocol ?? 'tcp') === 'tcp')
-    .map(({ PublishedPort = 0 }) => PublishedPort)
-    .filter((port) => port === httpPort || port === httpsPort);
-}
-
-/** The other order is allowed, so that users can prepare routes while their own proxy still has the ports. */
+/**
+ * The other order is allowed, so that users can prepare routes while their own proxy still has the ports. So is host mode
+ * once the user has chosen the nodes that serve.
+ */
 function checkPorts(after: View, present: Service | undefined, { Spec }: Service): void {
-  const port = routePortsOf(Spec).find((one) => !routePortsOf(present?.Spec).includes(one));
-  const [routed] = port === undefined ? [] : after.find('service', 'routes', 'true');
-  if (routed === undefined) return;
+  const hasChosen = ['true', 'false'].some((value) => after.find('node', 'servesRoutes', value).length > 0);
+  const taken = (spec: ServiceSpec | undefined) =>
+    publishedRoutePorts(spec).flatMap((port) =>
+      isIngressPort(port) || !hasChosen ? [port.PublishedPort] : [],
+    );
+  const port = taken(Spec).find((one) => !taken(present?.Spec).includes(one));
+  if (port === undefined || after.find('service', 'routes', 'true').length === 0) return;
   throw new ShoalError(
     'invalid-argument',
-    `service ${Spec.Name} can't publish port ${port}, because the nodes serve routes on it ("shoal route ls" lists them): use a route in place of the port, or publish another one`,
+    `service ${Spec.Name} can't publish port ${port}, because the nodes serve routes on it ("shoal route ls" lists them): use a route in place of the port, or publish it in mode=host on nodes with the label ${servesRoutesLabel}=false`,
   );
 }
 

@@ -96,7 +96,11 @@ export class RoutePublisher {
 
   onCommit(commit: Commit): void {
     if (this.#isStale && this.#watchers.size === 0) return;
-    if (commit.kind === 'changed' && !commit.events.some(changesServedState)) return;
+    if (
+      commit.kind === 'changed' &&
+      !commit.events.some((event) => changesServedState(event, this.#options.store))
+    )
+      return;
     this.#isStale = true;
     this.#flush ??= this.#options.clock.after(coalesceMs, () => {
       this.#flush = undefined;

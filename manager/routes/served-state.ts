@@ -79,11 +79,11 @@ export function updateFor(sent: ServedState | undefined, state: ServedState): Ro
   return { ...rest, complete: sent === undefined, certificates, removed_certificates };
 }
 
-export function changesServedState(event: StoreEvent): boolean {
+export function changesServedState(event: StoreEvent, view: View): boolean {
   return (
     event.kind === 'certificate' ||
     event.kind === 'cluster' ||
     changesRoutes(event) ||
-    changesRouteServers(event)
+    changesRouteServers(event, view)
   );
 }

@@ -52,7 +52,7 @@ export const routeStatusExpiry: Reconciler = {
   name: 'route-status',
   keysFor(event, view) {
     const isReport = event.kind === 'node' && event.object.RouteServer !== event.previous?.RouteServer;
-    const matters = isReport || changesRoutes(event) || changesRouteServers(event);
+    const matters = isReport || changesRoutes(event) || changesRouteServers(event, view);
     return matters ? this.allKeys(view) : [];
   },
   allKeys: (view) => (hasStatus(view).length > 0 ? allNodes : []),

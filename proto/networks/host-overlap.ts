@@ -85,6 +85,6 @@ export function overlapWithHost(
 
 /** How a network gets another subnet. */
 export function subnetRemedy(name: string, isIngress: boolean): string {
-  const [users, flag] = isIngress ? ['publish ports', ' --ingress'] : ['use the network', ''];
+  const [users, flag] = isIngress ? ['publish ports or have routes', ' --ingress'] : ['use the network', ''];
   return `remove the services that ${users}, then run "shoal network rm ${name}" and "shoal network create -d overlay${flag} --subnet FREE_SUBNET ${name}"`;
 }

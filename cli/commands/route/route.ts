@@ -28,6 +28,12 @@ export function addRouteCommands(program: Command, context: Context): void {
     .argument('<host>')
     .option('-d, --detach', 'exit without waiting for the certificate')
     .action((host: string, flags: { detach?: boolean }) => retry(context, host, flags));
+  route
+    .command('renew')
+    .description('order new certificates with new keys before their time, such as after a theft')
+    .argument('[host...]')
+    .option('-a, --all', 'renew all ordered certificates')
+    .action((hosts: string[], flags: { all?: boolean }) => renew(context, hosts, flags));
 }
 
 function readRoutes(context: Context, filter?: string[]): Promise<RouteList> {
@@ -38,11 +44,33 @@ function readRoutes(context: Context, filter?: string[]): Promise<RouteList> {
   });
 }
 
-async function retry(context: Context, text: string, flags: { detach?: boolean }): Promise<void> {
-  // People copy the address from `route ls`.
+/** People copy the address from `route ls`. */
+function hostIn(text: string): string {
   const parsed = parseRouteName(text.replace(/^https?:\/\//, ''));
   if ('fault' in parsed) throw new ShoalError('invalid-argument', `${JSON.stringify(text)} ${parsed.fault}`);
-  const { host } = parsed;
+  return parsed.host;
+}
+
+async function renew(
+  context: Context,
+  texts: readonly string[],
+  { all = false }: { all?: boolean },
+): Promise<void> {
+  if (all === texts.length > 0) throw new ShoalError('invalid-argument', 'give either host names or --all');
+  const client = context.client();
+  const wanted = all ? { all: 'true' } : { hosts: texts.map(hostIn).join() };
+  await requireRoutes(client);
+  const { Hosts } = await client.post<{ Hosts: string[] }>('/swarm/routes/renew', undefined, wanted);
+  for (const host of Hosts) print(host);
+  printNote(
+    Hosts.length > 0
+      ? '"shoal route ls" shows when the new certificates are in use.'
+      : 'The cluster has no ordered certificates.',
+  );
+}
+
+async function retry(context: Context, text: string, flags: { detach?: boolean }): Promise<void> {
+  const host = hostIn(text);
   const routes = (await readRoutes(context)).Routes.filter(({ Host }) => Host === host);
   const [route] = routes;
   if (!route) throw new ShoalError('not-found', `no service has a route for ${host}: see "shoal route ls"`);

@@ -2,7 +2,9 @@
  * Runs a node while it is part of a cluster: its agent, and its manager as long as its certificate is a manager's.
  * Whatever runs on every node of a cluster is started in `start` and stopped in `stop`.
  */
+
 import { Agent } from '../../../agent/agent.ts';
+import { endHaproxy } from '../../../agent/routes/haproxy-process.ts';
 import { awaitReplacements } from '../../../manager/last-manager-shutdown.ts';
 import { keepAddressCurrent } from '../../../manager/manager-address.ts';
 import type { ManagerServer } from '../../../manager/server.ts';
@@ -60,6 +62,8 @@ export class Member {
     const { manager } = this;
     identity.startRenewing();
     void removeStaleContainers(engine, runDir, held().certificate.nodeId, log);
+    // Nothing would update the tasks of an HAProxy that an earlier daemon has started.
+    if (!this.#node.hostNetwork?.dataPlane) await endHaproxy(runDir, this.#node.clock);
     await this.agent.start();
     if (manager) this.#followLeader(manager);
   }

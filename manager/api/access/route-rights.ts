@@ -22,6 +22,7 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'GET /swarm/overview': 'view',
   'GET /swarm/problems': 'view',
   'GET /swarm/routes': 'view',
+  'POST /swarm/routes/renew': 'admin',
   'GET /swarm/usage': 'view',
   'GET /swarm/unlockkey': 'admin',
   'POST /swarm/init': 'admin',

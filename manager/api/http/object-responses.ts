@@ -52,6 +52,7 @@ export function nodeResponse(view: View, node: ClusterNode): ResponseObject {
     ContainerAttachments: _containers,
     ContainerAddresses: _addresses,
     Volumes: _volumes,
+    RouteServer: _routes,
     Problems = [],
     Description,
     ManagerStatus,

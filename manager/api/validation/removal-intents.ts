@@ -44,7 +44,9 @@ export function networkRemoval({ ID, Spec }: Network): Intent {
   const effects = [
     `Network ${Spec.Name} is removed from all nodes, and its addresses become free.`,
     ...(Spec.Ingress
-      ? ['Services can’t publish ports on the routing mesh until you create an ingress network.']
+      ? [
+          'Services can’t publish ports on the routing mesh or have routes until you create an ingress network.',
+        ]
       : []),
   ];
   return { identity: ID, effects };

@@ -6,6 +6,7 @@ import type { Mount, NetworkSpec, ServiceSpec } from '../../../proto/objects/obj
 import { usualHostPorts } from '../../../proto/options/ports.ts';
 import { grantsFor, privilegesOf } from '../../../proto/options/privilege-grants.ts';
 import { parseHostName } from '../../../proto/routes/route.ts';
+import { httpPort, httpsPort } from '../../../proto/routes/settings.ts';
 import type { View } from '../view.ts';
 
 type HostGrant = (typeof hostGrants)[number];
@@ -69,6 +70,7 @@ export function hostAccessOfService(view: View, spec: ServiceSpec): Need[] {
 /** A published port gets the connections to all addresses of every node, so it would replace any daemon's listener. */
 function isHostPort(view: View, port: number): boolean {
   if (usualHostPorts.includes(port) || view.cluster()?.DataPathPort === port) return true;
+  if (port === httpPort || port === httpsPort) return view.find('service', 'routes', 'true').length > 0;
   return view
     .list('node')
     .some(

@@ -62,6 +62,8 @@ export interface HostCertificate extends Meta<CertificateId> {
     /** By the leader's clock. */
     readonly ReceivedAt?: string;
   };
+  /** A user has asked to replace Issued before its time. */
+  readonly IsRenewalRequested?: true | undefined;
   /** The order in progress, which the next leader continues. */
   readonly Order?: CertificateOrder | undefined;
   readonly Failure?: OrderFailure | undefined;

@@ -1,5 +1,8 @@
-/** What `shoal route retry` changes. */
+/** What `shoal route retry` and `shoal route renew` change. */
+
 import { asId, type CertificateId } from '../../../proto/objects/ids.ts';
+import { agreedAcmeSettings } from '../../../proto/routes/settings.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Change } from '../change.ts';
 import type { View } from '../view.ts';
 
@@ -14,4 +17,26 @@ export function retryChanges(view: Pick<View, 'get'>, host: string): Change[] {
 export function isRetry(change: Change): change is Extract<Change, { op: 'merge'; kind: 'certificate' }> {
   if (change.op !== 'merge' || change.kind !== 'certificate') return false;
   return Object.entries(change.fields).every(([field, value]) => field === 'Failure' && value === undefined);
+}
+
+/** Has the leader order new certificates with new keys for `hosts`, or for all names that have an ordered one. */
+export function renewalChanges(view: View, hosts: readonly string[] | 'all') {
+  if (!agreedAcmeSettings(view.cluster()?.Spec.Labels ?? {})) {
+    throw new ShoalError(
+      'failed-precondition',
+      "no certificate is ordered until you accept the certificate authority's terms: shoal swarm update --acme-agree",
+    );
+  }
+  const ordered = view.list('certificate').flatMap(({ ID, Issued }) => (Issued ? ID : []));
+  const other = hosts === 'all' ? undefined : hosts.find((host) => !ordered.includes(asId(host)));
+  if (other !== undefined) {
+    throw new ShoalError(
+      'not-found',
+      `the cluster has no ordered certificate for ${other}: see "shoal route ls"`,
+    );
+  }
+  const fields = { IsRenewalRequested: true, Failure: undefined } as const;
+  return ordered
+    .filter((id) => hosts === 'all' || hosts.includes(id))
+    .map((id) => ({ op: 'merge', kind: 'certificate', id, fields }) as const);
 }

@@ -64,10 +64,10 @@ export function routeWarnings(view: View, spec: ServiceSpec): string[] {
     ];
   }
   const chosen = chosenRouteServers(view);
-  if (chosen.some((node) => whyCannotServeRoutes(node) === undefined)) return [];
+  if (chosen.some((node) => whyCannotServeRoutes(view, node) === undefined)) return [];
   const [first] = chosen;
   const why = first
-    ? `node ${nodeName(first)} can't, because ${whyCannotServeRoutes(first)}`
+    ? `node ${nodeName(first)} can't, because ${whyCannotServeRoutes(view, first)}`
     : `all have the label ${servesRoutesLabel}=false`;
   return [`service ${spec.Name}: no node serves its routes; ${why}`];
 }

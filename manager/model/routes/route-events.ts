@@ -1,4 +1,5 @@
 /** Which changes of the store concern routes. */
+
 import { dataPlaneOf } from '../../../proto/networks/data-plane.ts';
 import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
@@ -6,6 +7,8 @@ import { optionLabel } from '../../../proto/options/service-options.ts';
 import { hasRoutes } from '../../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import type { StoreEvent } from '../store-event.ts';
+import type { View } from '../view.ts';
+import { publishedRoutePorts, servicesOnRoutePorts } from './route-servers.ts';
 
 /** Whether a service got or lost routes, or names other secrets for their certificates. */
 export function changesRoutes(event: StoreEvent): event is Extract<StoreEvent, { kind: 'service' }> {
@@ -18,7 +21,11 @@ export function changesRoutes(event: StoreEvent): event is Extract<StoreEvent, {
 }
 
 /** Whether other nodes may be the ones that serve routes now. */
-export function changesRouteServers(event: StoreEvent): boolean {
+export function changesRouteServers(event: StoreEvent, view: View): boolean {
+  if (event.kind === 'task')
+    return servicesOnRoutePorts(view).some(({ ID }) => ID === event.object.ServiceID);
+  if (event.kind === 'service')
+    return [event.object, event.previous].some((one) => publishedRoutePorts(one?.Spec).length > 0);
   if (event.kind !== 'node') return false;
   const { object, previous } = event;
   if (event.op !== 'update' || !previous) return object.Spec.Labels[servesRoutesLabel] === 'true';

@@ -68,7 +68,8 @@ export function certificateOf(view: View, service: Service, host: string): Route
   // The first order begins before the nodes serve, and the leader takes a moment to notice that they do.
   const isOver = Failure?.Kind === 'nodes' && isAnyNodeServing(view);
   if (isOver) return { State: 'ordering', ...served };
-  if (!Failure) return { State: served && !Order ? 'ready' : 'ordering', ...served };
+  if (!Failure)
+    return { State: served && !Order && !record?.IsRenewalRequested ? 'ready' : 'ordering', ...served };
   const { Message: Reason, Remedy, RetryAt, Kind } = Failure;
   // The leader repeats its own checks without storing a new time.
   const hasTime = !Order && Kind !== 'name' && Kind !== 'nodes';
@@ -110,7 +111,7 @@ export function routeNodes(view: View): RouteNode[] {
 
 export function routeNodeOf(view: View, node: ClusterNode): RouteNode {
   const named = { ID: node.ID, Name: nodeName(node) };
-  const inability = node.Status.State === 'down' ? 'it is down' : whyCannotServeRoutes(node);
+  const inability = node.Status.State === 'down' ? 'it is down' : whyCannotServeRoutes(view, node);
   if (inability) return { ...named, State: 'unable', Problems: [{ Message: inability }] };
   // A user who is limited to stacks doesn't learn the host names of others.
   const Problems = (node.RouteServer?.Problems ?? [])

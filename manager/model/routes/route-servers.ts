@@ -1,8 +1,10 @@
 /** Decides which nodes serve routes. */
+
 import { dataPlaneOf } from '../../../proto/networks/data-plane.ts';
-import type { ClusterNode } from '../../../proto/objects/objects.ts';
+import type { ClusterNode, PortConfig, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
-import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
+import { httpPort, httpsPort, servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import type { View } from '../view.ts';
 
 /** The nodes that are chosen to serve routes, whether they are up and able to or not. */
@@ -13,13 +15,31 @@ export function chosenRouteServers(view: View): ClusterNode[] {
 }
 
 /** Why a node can't serve routes, as a sentence about it without its name. */
-export function whyCannotServeRoutes(node: ClusterNode): string | undefined {
+export function whyCannotServeRoutes(view: View, node: ClusterNode): string | undefined {
   const { kind } = dataPlaneOf(node);
   if (kind === 'docker') return 'it runs Docker Engine without shoald';
   if (kind !== 'vxlan') return 'it has no networks between hosts';
-  return hasCapability(node.Description.Engine.Labels, 'routes')
-    ? undefined
-    : 'its shoald is older than 0.3.0';
+  if (!hasCapability(node.Description.Engine.Labels, 'routes')) return 'its shoald is older than 0.3.0';
+  // Otherwise HAProxy would take the ports while the task restarts.
+  const holder = servicesOnRoutePorts(view).find(({ ID }) =>
+    view
+      .find('task', 'service', ID)
+      .some(({ NodeID, Status }) => NodeID === node.ID && !isTerminal(Status.State)),
+  );
+  return holder && `service ${holder.Spec.Name} publishes port ${httpPort} or ${httpsPort} there`;
+}
+
+/** The services that publish the ports of routes on the hosts of their tasks. */
+export function servicesOnRoutePorts(view: View): Service[] {
+  return [httpPort, httpsPort].flatMap((port) => view.find('service', 'hostPort', `tcp/${port}`));
+}
+
+/** The ports of routes that a spec publishes. */
+export function publishedRoutePorts(spec: ServiceSpec | undefined): PortConfig[] {
+  return (spec?.EndpointSpec?.Ports ?? []).filter(
+    ({ Protocol = 'tcp', PublishedPort }) =>
+      Protocol === 'tcp' && (PublishedPort === httpPort || PublishedPort === httpsPort),
+  );
 }
 
 /** Whether the node is to run HAProxy while there are routes. Only such nodes get private keys. */
@@ -27,5 +47,5 @@ export function isRouteServer(view: View, node: ClusterNode): boolean {
   const label = node.Spec.Labels[servesRoutesLabel];
   const isChosen =
     label === 'true' || (label !== 'false' && view.find('node', 'servesRoutes', 'true').length === 0);
-  return isChosen && whyCannotServeRoutes(node) === undefined;
+  return isChosen && whyCannotServeRoutes(view, node) === undefined;
 }

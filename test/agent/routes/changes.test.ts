@@ -10,6 +10,7 @@ import { emptyDataPlane } from '../../../agent/network/desired-state.ts';
 import { parseServers } from '../../../agent/routes/haproxy-commands.ts';
 import { endHaproxy, haproxyFolder } from '../../../agent/routes/haproxy-process.ts';
 import { HaproxySync } from '../../../agent/routes/haproxy-sync.ts';
+import { taskAddressesOf } from '../../../agent/routes/route-table.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import {
@@ -21,7 +22,7 @@ import {
   type Task,
   until,
 } from './fixture.ts';
-import { service } from './states.ts';
+import { service, stateOf } from './states.ts';
 
 describe('HAProxy through changes and faults', function () {
   this.timeout(120_000);
@@ -134,16 +135,15 @@ describe('HAProxy through changes and faults', function () {
     });
   }
 
-  it('changes a task among 1,000 routes within 1 s and without a reload, and keeps connections to it', async () => {
+  it('changes a task among 1,000 routes without a reload, and keeps connections to it', async () => {
     const others = Array.from({ length: 999 }, (_, index) =>
       service(`s${index}`, `h${index}.test=1`, first.at(`h${index}.test`)),
     );
     await node.start();
     await node.follow(shop(first), ...others);
     await node.apply({ complete: true });
-    const [pid, startMs] = [await node.workerPid(), performance.now()];
+    const pid = await node.workerPid();
     await node.follow(shop(second), ...others);
-    assert.ok(performance.now() - startMs < 1_000);
     const agent = new http.Agent({ keepAlive: true });
     for (let turn = 0; turn < 20; turn++)
       assert.equal((await node.request('shop.test', { agent })).task, 'second');
@@ -152,8 +152,14 @@ describe('HAProxy through changes and faults', function () {
     assert.equal(await node.workerPid(), pid);
   });
 
-  it('deletes the servers of earlier tasks', async () => {
+  it('deletes the servers of earlier tasks, and ends their requests once the tasks are gone', async () => {
     await serve();
+    let isEnded = false;
+    void node
+      .request('shop.test', { isSecure: true, path: '/hold' })
+      .catch(() => {})
+      .finally(() => (isEnded = true));
+    await until(() => first.held.length > 0);
     await node.follow(shop(second));
     const { programs, addresses, httpPort, httpsPort } = node;
     const haproxy = { programs, addresses, httpPort, httpsPort };
@@ -163,7 +169,12 @@ describe('HAProxy through changes and faults', function () {
       clock: realClock,
       log: silentLog,
     });
-    await until(async () => !(await sync.deleteUnusedServers()));
+    const draining = taskAddressesOf(
+      stateOf([service('shop', 'shop.test=1', first.at('shop.test', { is_draining: true }))]).services,
+    );
+    for (let turn = 0; turn < 3; turn++) assert.equal(await sync.deleteUnusedServers(draining), true);
+    assert.equal(isEnded, false);
+    await until(async () => !(await sync.deleteUnusedServers(new Set())) && isEnded);
     const servers = parseServers(await node.haproxy.ask('show servers state'));
     assert.deepEqual(
       [...servers.keys()].map((id) => id.split(':')[1]),

@@ -32,6 +32,14 @@ describe('cli: route retry', function () {
     assert.equal(cluster.stacks.written.at(-1)?.Changes?.[0]?.Name, 'a.test');
   });
 
+  it('has an admin ask for the renewal of ordered certificates', async () => {
+    assert.match((await cluster.shoal('route', 'renew', id)).stderr, /no ordered certificate for a.test/);
+    cluster.certificate(id, cluster.issued(90));
+    assert.equal((await (await cluster.stacks.user({})).post('/swarm/routes/renew?all=1')).status, 403);
+    assert.equal((await cluster.shoal('route', 'renew', '--all')).stdout, 'a.test\n');
+    assert.equal(record().IsRenewalRequested, true);
+  });
+
   it('fails for a host without a route', async () => {
     const { status, stderr } = await cluster.shoal('route', 'retry', 'b.test');
     assert.equal(status, 1);

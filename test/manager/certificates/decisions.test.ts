@@ -1,10 +1,12 @@
 /** When names are ordered, and what users are told when that fails. */
+
 import assert from 'node:assert/strict';
 import {
   authorityFault,
   type Fault,
   type Findings,
   noServingNode,
+  onlyFailedNodes,
   printable,
   refusal,
   unknownName,
@@ -154,6 +156,13 @@ describe('manager/certificates: messages', () => {
     ['rejectedIdentifier', [], /issues no certificate.*--route-certificate/],
     ['badCSR', [], /did not complete the order for shop.example.com \(why\)/],
   ];
+  it('spends no validation on a name that leads only to failed nodes', () => {
+    const lists = [['192.0.2.2', '192.0.2.3'], ['192.0.2.2', '192.0.2.1'], ['192.0.2.2', '192.0.2.9'], []];
+    assert.deepEqual(
+      lists.map((addresses) => onlyFailedNodes(addresses, servers)?.kind),
+      ['name', undefined, undefined, undefined],
+    );
+  });
   for (const [type, addresses, expected] of cases) {
     it(`explains the error ${type} with the addresses [${addresses}]`, () => {
       const findings = { addresses, allowedIssuers: ['ca.example'], servers };

@@ -9,7 +9,7 @@ import { realClock, realRandom } from '../../../cli/runtime.ts';
 import { acmeAdapter } from '../../../manager/certificates/acme-adapter.ts';
 import type { Acme } from '../../../manager/certificates/authority.ts';
 import { nameResolver } from '../../../manager/certificates/name-resolver.ts';
-import { retryChanges } from '../../../manager/model/routes/certificate-retry.ts';
+import { renewalChanges, retryChanges } from '../../../manager/model/routes/certificate-retry.ts';
 import { leadsToRoots } from '../../../proto/pki/certificate.ts';
 import { makeAuthority, makeRequest, signRequest } from '../../../proto/pki/x509.ts';
 import { acmeAgreedLabel, acmeEmailLabel, defaultAcmeDirectory } from '../../../proto/routes/settings.ts';
@@ -119,6 +119,16 @@ describe('manager/certificates with pebble', function () {
     );
     assert.equal(pebble.orders, 48);
     assert.equal(pebble.log.match(/Issued certificate serial/g)?.length, 48);
+  });
+
+  it('orders a new key before its time when a user asks, once', async () => {
+    begin();
+    const first = await cluster.issued(host);
+    const { Key } = cluster.record(host).Private;
+    cluster.apply(...renewalChanges(cluster.store, [host]));
+    await cluster.issued(host, first);
+    const { Private, IsRenewalRequested } = cluster.record(host);
+    assert.deepEqual([Private.Key === Key, IsRenewalRequested, pebble.orders], [false, undefined, 2]);
   });
 
   it('keeps the old certificate while its renewal fails, and the back-off when the leader changes', async () => {

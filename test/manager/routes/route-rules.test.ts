@@ -1,7 +1,9 @@
 /** What the API accepts as routes, and from whom. */
+
 import assert from 'node:assert/strict';
 import { createPrivateKey } from 'node:crypto';
 import { serviceStateOf } from '../../../manager/dispatcher/endpoints/endpoint-state.ts';
+import { whyCannotServeRoutes } from '../../../manager/model/routes/route-servers.ts';
 import { dirtyTest } from '../../../manager/model/services/dirty-task.ts';
 import { asId } from '../../../proto/objects/ids.ts';
 import { dataPlaneLabel, engineIdLabel } from '../../../proto/objects/node-labels.ts';
@@ -155,6 +157,39 @@ describe('api: routes of services', () => {
     await succeeds(create(web));
     await succeeds(update(proxy(80, 8080)));
     await refused(update(proxy(80, 443)), /can't publish port 443, because the nodes serve routes on it/);
+  });
+
+  it('leaves these ports to a task in host mode, on nodes that are excluded or that it had first', async () => {
+    const { store } = cluster.host;
+    const EndpointSpec = { Ports: [{ TargetPort: 80, PublishedPort: 80, PublishMode: 'host' }] };
+    const proxy = (name: string, stack?: string) => ({
+      ...routed(name, undefined, stack ? { stack } : {}),
+      EndpointSpec,
+    });
+    const node = addServer();
+    await succeeds(create(proxy('first')));
+    const task = testTask(cluster.host, cluster.service('first').ID, { NodeID: node.ID });
+    cluster.host.apply([{ op: 'create', kind: 'task', object: task }]);
+    await succeeds(create(web));
+    assert.equal(whyCannotServeRoutes(store, node), 'service first publishes port 80 or 443 there');
+    cluster.host.apply([
+      { op: 'merge', kind: 'task', id: task.ID, fields: { Status: { ...task.Status, State: 'shutdown' } } },
+    ]);
+    assert.equal(whyCannotServeRoutes(store, node), undefined);
+    await refused(create(proxy('second')), /mode=host on nodes with the label shoal\.routes=false/);
+    const Spec = { ...node.Spec, Labels: { 'shoal.routes': 'false' } };
+    cluster.host.apply([{ op: 'merge', kind: 'node', id: node.ID, fields: { Spec } }]);
+    await succeeds(create(proxy('second')));
+    await refused(
+      create(proxy('shop_proxy', 'shop'), await cluster.user({ Stacks: ['shop'] })),
+      /--grant-add host-network/,
+    );
+  });
+
+  it('keeps the host names in a node’s report out of the node’s response', async () => {
+    const RouteServer = { IsServing: true, Problems: [{ Message: '', Host: 'bank.example.com', Since: '' }] };
+    cluster.host.apply([{ op: 'merge', kind: 'node', id: addServer().ID, fields: { RouteServer } }]);
+    assert.doesNotMatch((await succeeds(api.get('/nodes'))).text, /bank\.example/);
   });
 
   it('replaces tasks for the first route only, and keeps their port while they wait for an update', async () => {

@@ -1,12 +1,12 @@
 /**
- * GET /swarm/routes: the host names of services, their certificates, and the nodes that serve; and the request to repeat
- * a failed order. Not part of Docker's API.
+ * GET /swarm/routes: the host names of services, their certificates, and the nodes that serve; and the requests to repeat
+ * a failed order and to renew certificates. Not part of Docker's API.
  */
 import { Router } from 'express';
 import type { RouteList } from '../../../../proto/routes/listing.ts';
 import { routesOf } from '../../../../proto/routes/route.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
-import { retryChanges } from '../../../model/routes/certificate-retry.ts';
+import { renewalChanges, retryChanges } from '../../../model/routes/certificate-retry.ts';
 import { listedRoutesOf, routeNodes } from '../../../model/routes/route-listing.ts';
 import type { ApiHost } from '../../api-host.ts';
 import {
@@ -18,7 +18,7 @@ import {
   wordsOf,
 } from '../../http/filters.ts';
 import { lookup } from '../../http/lookup.ts';
-import { managedCluster, pathOf, query } from '../../http/request.ts';
+import { looseFlag, managedCluster, pathOf, query } from '../../http/request.ts';
 
 export function routeListRoutes(host: ApiHost): Router {
   const routes = Router();
@@ -49,6 +49,15 @@ export function routeListRoutes(host: ApiHost): Router {
     const changes = retryChanges(cluster.store, name);
     if (changes.length > 0) await cluster.propose(changes);
     response.status(204).end();
+  });
+  routes.post('/swarm/routes/renew', async (request, response) => {
+    const cluster = await managedCluster(host, request);
+    const changes = renewalChanges(
+      cluster.store,
+      looseFlag(request, 'all') ? 'all' : query(request, 'hosts').split(','),
+    );
+    if (changes.length > 0) await cluster.propose(changes);
+    response.json({ Hosts: changes.map(({ id }) => id) });
   });
   return routes;
 }
