@@ -3,6 +3,7 @@
  * Out: HAProxy running while there are routes and this node is to serve them, and reports about that. This file decides
  * when to act; haproxy-sync.ts does it. Without routes it has no timer, stream or process.
  */
+
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { RoutesReport } from '../../proto/generated/shoal/v1/RoutesReport.ts';
@@ -25,6 +26,7 @@ import {
 import { RoutesWatch } from './routes-watch.ts';
 import { readServedFile, removeServedFile, writeServedFile } from './served-file.ts';
 import { type ServedState, withRoutesUpdate } from './served-state.ts';
+import { TaskProbes } from './task-probes.ts';
 
 /** How often a running HAProxy is checked. */
 const checkMs = 1_000;
@@ -51,6 +53,7 @@ export class RouteServer {
   readonly stream: RoutesWatch;
   readonly #options: RouteServerOptions;
   readonly #haproxy: HaproxySync;
+  readonly #probes: TaskProbes;
   readonly #file: string;
   readonly #folder: string;
   #desired = emptyDataPlane;
@@ -77,12 +80,14 @@ export class RouteServer {
   #drained: Promise<unknown> | undefined;
   #timer: Timer | undefined;
   #cleanUpAtMs: number | undefined;
+  #probeAtMs = 0;
 
   constructor(options: RouteServerOptions) {
     this.#options = options;
     this.#file = join(options.dataDir, 'agent', 'routes.json');
     this.#folder = haproxyFolder(options.runDir);
     this.#haproxy = new HaproxySync({ ...options, folder: this.#folder });
+    this.#probes = new TaskProbes(options.clock);
     this.stream = new RoutesWatch(this, options);
   }
 
@@ -202,6 +207,7 @@ export class RouteServer {
       await step().catch((error: unknown) => this.#onFailure(error));
       this.#report();
       if (this.#isStopped || !this.#isInUse) return;
+      if (this.#haproxy.isServing) this.#probeTasks();
       this.#timer = this.#options.clock.after(this.#failure ? retryMs : checkMs, () => {
         void (this.#failure ? this.#sync() : this.#enqueue(() => this.#check()));
       });
@@ -237,6 +243,14 @@ export class RouteServer {
     if (nowMs < (this.#cleanUpAtMs ?? Infinity)) return;
     const hasMore = await this.#haproxy.deleteUnusedServers(taskAddressesOf(this.#routed));
     this.#cleanUpAtMs = hasMore ? nowMs + cleanUpMs : undefined;
+  }
+
+  /** The next step reports the result. */
+  #probeTasks(): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    if (nowMs < this.#probeAtMs) return;
+    this.#probeAtMs = nowMs + checkMs / 2;
+    void this.#probes.probe(this.#table.backends);
   }
 
   async #end(waitMs: number, isUrgent: () => boolean): Promise<void> {
@@ -293,6 +307,7 @@ export class RouteServer {
         ...(served
           ? [...served.certificates.flatMap(({ problems }) => problems), ...this.#haproxy.refusals(served)]
           : []),
+        ...this.#probes.problems(this.#table.backends),
       ],
     };
     const text = JSON.stringify(report);

@@ -11,6 +11,7 @@ export interface RouteProblem {
   readonly message: string;
   readonly remedy?: string;
   readonly host?: string;
+  readonly service?: string;
 }
 
 export interface Backend {

@@ -15,6 +15,8 @@ import {
   engineUnavailableLabel,
 } from '../../proto/objects/node-labels.ts';
 import type { NodeSpec, TLSInfo } from '../../proto/objects/objects.ts';
+import { routeLabel } from '../../proto/routes/route.ts';
+import { servesRoutesLabel } from '../../proto/routes/settings.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { type Context, collect, filterQuery, forEach, listOptions } from '../client/command-context.ts';
 import { parseChoice, parseLabels } from '../flags/value-parsers.ts';
@@ -280,6 +282,11 @@ function addUpdate(node: Command, context: Context): void {
     .option('--label-rm <key>', 'remove a node label', collect)
     .action(async (name: string, flags: UpdateFlags) => {
       await changeNode(context, name, (spec) => updatedSpec(spec, name, flags));
+      const labels = parseLabels(flags.labelAdd ?? []);
+      if (routeLabel in labels || !['true', 'false'].includes(labels[servesRoutesLabel] ?? 'true'))
+        printNote(
+          `Only ${servesRoutesLabel}=true and ${servesRoutesLabel}=false choose the nodes that serve routes.`,
+        );
       if (flags.availability === 'drain') {
         const client = context.client();
         await warnOfWaitingServices(client, (await client.get<ListedNode>(nodePath(name))).ID);

@@ -127,6 +127,8 @@ export function createApi(host: ApiHost, options: ApiOptions = {}): Api {
       const unknown = { Result: 'failed', Reason: 'the client did not wait for the result' } as const;
       admitted.scope.record(response.headersSent ? { Result: 'done' } : unknown);
     });
+    // Our clients have one version, which old engines refuse. This response is the same in all.
+    if (path.startsWith('/distribution/') && admitted.isForEngine) request.url = url.slice(url.indexOf(path));
     if (!admitted.isForEngine) app(request, response);
     else if (makesContainer(method, path)) await createContainer(host, engine, request, response);
     else

@@ -18,6 +18,8 @@ import type { View } from '../model/view.ts';
 
 /** How long a node may take to start HAProxy. */
 const startMs = 30_000;
+/** How long a program without a health check may take to open its port. */
+const listenMs = 60_000;
 /** A first failure often comes from a DNS record that is not visible yet. */
 const firstFailureMs = 5 * 60_000;
 const expiryWarningMs = 14 * 24 * 3_600_000;
@@ -32,7 +34,7 @@ export function routeProblems(view: View, now: number): Problem[] {
     const sinceMs = Math.max(routedSinceMs, changedAtMs(node.node));
     return { ...server, ...node, sinceMs, isNew: server.State === 'starting' && now - sinceMs < startMs };
   });
-  const faults = [...refusedHosts(view, servers), ...certificateFaults(view, now)];
+  const faults = [...refusedHosts(view, servers, now), ...certificateFaults(view, now)];
   return [
     ...unservedProblems(servers, now),
     ...servers.flatMap(serverProblems),
@@ -121,15 +123,18 @@ function oneOfEachStack(services: readonly Service[]): Service[] {
   );
 }
 
-function refusedHosts(view: View, servers: readonly Server[]): HostFault[] {
+function refusedHosts(view: View, servers: readonly Server[], now: number): HostFault[] {
   const reports = servers
     .filter(({ State }) => State !== 'unable')
     .flatMap(({ node, name }) => node.RouteServer?.Problems.map((problem) => ({ ...problem, name })) ?? []);
-  return [...groupBy(reports, ({ Host }) => Host)].flatMap(([host, group]) => {
+  return [...groupBy(reports, ({ Host, Service }) => `${Host} ${Service}`).values()].flatMap((group) => {
+    const { Host: host, Service, Message, Remedy, Since } = group[0]!;
     if (host === undefined) return [];
-    const { Message, Remedy, Since } = group[0]!;
     const nodes = someOf([...new Set(group.map(({ name }) => name))]);
-    return oneOfEachStack(view.find('service', 'routeHost', host)).map((service) => ({
+    const services = Service
+      ? view.find('service', 'name', Service)
+      : view.find('service', 'routeHost', host);
+    return oneOfEachStack(services).map((service) => ({
       topic: 'route',
       service,
       host,
@@ -137,6 +142,7 @@ function refusedHosts(view: View, servers: readonly Server[]): HostFault[] {
       cause: (hosts) => `${hosts} on ${nodes}: ${Message}`,
       Remedies: Remedy ? [Remedy] : [],
       sinceMs: Date.parse(Since),
+      isPlanned: Service !== undefined && now - Date.parse(Since) < listenMs,
     }));
   });
 }

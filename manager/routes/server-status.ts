@@ -27,17 +27,20 @@ export function serverStatusChange(
 ): Change | undefined {
   const node = view.get('node', id);
   if (node === undefined || !report.is_known || !isToServe(view, node)) return undefined;
-  const Problems = (report.problems ?? []).slice(0, maxProblems).map(({ message = '', remedy, host }) => {
-    const Message = message.slice(0, maxCharacters);
-    const Host = host?.slice(0, maxCharacters) || undefined;
-    const stored = node.RouteServer?.Problems.find((one) => one.Message === Message && one.Host === Host);
-    return {
-      Message,
-      ...(remedy ? { Remedy: remedy.slice(0, maxCharacters) } : {}),
-      ...(Host ? { Host } : {}),
-      Since: stored?.Since ?? new Date(now).toISOString(),
-    };
-  });
+  const Problems = (report.problems ?? [])
+    .slice(0, maxProblems)
+    .map(({ message = '', remedy, host, service }) => {
+      const Message = message.slice(0, maxCharacters);
+      const Host = host?.slice(0, maxCharacters) || undefined;
+      const stored = node.RouteServer?.Problems.find((one) => one.Message === Message && one.Host === Host);
+      return {
+        Message,
+        ...(remedy ? { Remedy: remedy.slice(0, maxCharacters) } : {}),
+        ...(Host ? { Host } : {}),
+        ...(service ? { Service: service.slice(0, maxCharacters) } : {}),
+        Since: stored?.Since ?? new Date(now).toISOString(),
+      };
+    });
   const RouteServer: RouteServerStatus = { IsServing: report.is_serving === true, Problems };
   return sameValue(RouteServer, node.RouteServer)
     ? undefined

@@ -53,8 +53,14 @@ export interface NodeProblem {
 /** How a node serves routes, as it reported last. */
 export interface RouteServerStatus {
   readonly IsServing: boolean;
-  /** Host: the only host name that is affected. Since: when the node first reported it; RFC 3339. */
-  readonly Problems: readonly { Message: string; Remedy?: string; Host?: string; Since: string }[];
+  /** Host: the only host name that is affected. Service: the name of the one whose tasks are the cause. Since: when the node first reported it; RFC 3339. */
+  readonly Problems: readonly {
+    Message: string;
+    Remedy?: string;
+    Host?: string;
+    Service?: string;
+    Since: string;
+  }[];
 }
 
 /** A container that is no task on a network of the cluster. */

@@ -297,9 +297,10 @@ function readOption(option: keyof ServiceOptions, value: string): unknown {
 }
 
 function unknownOption(label: string): ShoalError {
+  const meant = [label.slice(0, -1), `${label}s`].find((one) => byLabel.has(one));
   return new ShoalError(
     'invalid-argument',
-    `ServiceSpec.Labels: "${label}" is not a known label; the prefix "${optionPrefix}" is reserved for these labels: ${[...byLabel.keys()].join(', ')}`,
+    `ServiceSpec.Labels: "${label}" is not a known label; ${meant ? `did you mean ${meant}? The` : 'the'} prefix "${optionPrefix}" is reserved for these labels: ${[...byLabel.keys()].join(', ')}`,
   );
 }
 

@@ -168,8 +168,10 @@ async function waitUntil(
       lines.set(name, { ...line, isShown: isDue });
     }
     if (waiting.length > 0) waitingAtMs = nowMs;
-    else if (goal === 'started' || nowMs - waitingAtMs >= stableMs)
-      return printNewRoutes(context, routes, { signal });
+    else if (goal === 'started' || nowMs - waitingAtMs >= stableMs) {
+      await printNewRoutes(context, routes, { signal });
+      return;
+    }
     if (waiting.length > 0 && timeoutSeconds > 0 && nowMs - startMs >= timeoutSeconds * 1000) {
       throw new ShoalError(
         'unavailable',

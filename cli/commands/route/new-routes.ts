@@ -28,23 +28,25 @@ export function newRoutes(before: readonly Labelled[], after: readonly Labelled[
   return entriesOf(after).flatMap(([name, secrets]) => (known.get(name) === secrets ? [] : name));
 }
 
-/** Never fails, because the deploy has succeeded. `quiet` leaves only the warnings. */
+/** Never fails, because the deploy has succeeded. `quiet` leaves only the warnings. Returns the routes that it has printed. */
 export async function printNewRoutes(
   context: Context,
   names: readonly string[],
   flags: { readonly detach?: boolean; readonly quiet?: boolean; readonly signal?: AbortSignal } = {},
-): Promise<void> {
-  if (flags.detach || names.length === 0) return;
+): Promise<RouteList['Routes']> {
+  if (flags.detach || names.length === 0) return [];
   try {
     const { Routes, Nodes } = await waitForRoutes(context, new Set(names), flags);
-    if (flags.signal?.aborted || Routes.length === 0) return;
+    if (flags.signal?.aborted || Routes.length === 0) return [];
     for (const note of [...nodeNotes(Nodes, Routes), ...certificateNotes(Routes, context.clock.now())])
       printNote(note);
     const ordering = orderingHosts({ Routes, Nodes });
     if (ordering) printNote(`${ordering}: no certificate yet. To follow the order: shoal route ls`);
     if (!flags.quiet) for (const { URL } of Routes) printNote(URL);
+    return Routes;
   } catch (error) {
     printNote(`The state of the routes can’t be read: ${messageOf(error)}. See: shoal route ls`);
+    return [];
   }
 }
 

@@ -1,5 +1,7 @@
 /** shoal route: the host names under which services answer, and their certificates. */
+
 import type { Command } from 'commander';
+import { someOf } from '../../../proto/problems/problem.ts';
 import { spanOf } from '../../../proto/problems/shared-rules.ts';
 import { certificateText, type ListedRoute, type RouteList } from '../../../proto/routes/listing.ts';
 import { parseRouteName } from '../../../proto/routes/route.ts';
@@ -8,6 +10,7 @@ import { type Context, collect, filterQuery, listOptions } from '../../client/co
 import { requireRoutes } from '../../flags/route-flags.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
 import { naturalOrder } from '../../output/value-text.ts';
+import { addHints } from '../docker-command-hints.ts';
 import { printNewRoutes } from './new-routes.ts';
 import { certificateNotes, nodeNotes } from './route-notes.ts';
 
@@ -34,6 +37,9 @@ export function addRouteCommands(program: Command, context: Context): void {
     .argument('[host...]')
     .option('-a, --all', 'renew all ordered certificates')
     .action((hosts: string[], flags: { all?: boolean }) => renew(context, hosts, flags));
+  const adding = '"shoal service update --route-add HOST=PORT SERVICE" adds one';
+  const removing = '"shoal service update --route-rm HOST SERVICE" removes one';
+  addHints(route, { create: adding, add: adding, rm: removing }, () => 'routes belong to their service');
 }
 
 function readRoutes(context: Context, filter?: string[]): Promise<RouteList> {
@@ -77,7 +83,8 @@ async function retry(context: Context, text: string, flags: { detach?: boolean }
   await context.client().post(`/services/${route.ServiceID}/routes/retry`, undefined, { host });
   print(host);
   if (route.Certificate.State === 'ready') printNote(`${host} has a certificate, and no order has failed`);
-  await printNewRoutes(context, routes.map(nameOf), flags);
+  const listed = await printNewRoutes(context, routes.map(nameOf), flags);
+  if (listed.some(({ Certificate }) => Certificate.State === 'failing')) process.exitCode = 1;
 }
 
 async function list(context: Context, flags: ListOptions & { filter?: string[] }): Promise<void> {
@@ -87,6 +94,8 @@ async function list(context: Context, flags: ListOptions & { filter?: string[] }
   printList(routes, routeColumns(nowMs), nameOf, flags);
   if (flags.quiet || flags.format !== undefined || routes.length === 0) return;
   const notes = [...certificateNotes(routes, nowMs), ...nodeNotes(listed.Nodes, routes)];
+  const serving = listed.Nodes.flatMap(({ Name, State }) => (State === 'serving' ? Name : []));
+  if (serving.length > 0) notes.unshift(`Served by ${someOf(serving)}.`);
   if (notes.length > 0) printNote(`\n${notes.join('\n')}`);
 }
 

@@ -215,6 +215,7 @@ export function addUpdate(service: Command, context: Context): void {
     const removed = flag.removes.replaceAll(' ', '-');
     command.option(`--${flag.name}-rm <${removed}>`, `remove ${flag.description.split(',')[0]}`, collect);
   }
+  refuseFlags(command, ['--route <route>'], 'is for service create: use --route-add or --route-rm');
   addSharedFlags(command).action(async (name: string, flags: ServiceFlags) => {
     if (flags.rollback) requireAlone(command, flags);
     if (hasRouteFlags(flags)) await requireRoutes(context.client());

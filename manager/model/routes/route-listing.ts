@@ -116,7 +116,8 @@ export function routeNodeOf(view: View, node: ClusterNode): RouteNode {
   // A user who is limited to stacks doesn't learn the host names of others.
   const Problems = (node.RouteServer?.Problems ?? [])
     .filter(({ Host }) => Host === undefined || view.find('service', 'routeHost', Host).length > 0)
-    .map(({ Since: _since, ...problem }) => problem);
+    .filter(({ Service }) => Service === undefined || view.find('service', 'name', Service).length > 0)
+    .map(({ Since: _since, Service: _service, ...problem }) => problem);
   const State = node.RouteServer?.IsServing ? 'serving' : Problems.length > 0 ? 'failing' : 'starting';
   return { ...named, State, Problems };
 }

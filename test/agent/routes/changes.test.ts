@@ -182,6 +182,21 @@ describe('HAProxy through changes and faults', function () {
     );
   });
 
+  it('reports a port on which the tasks refuse connections, until one accepts', async () => {
+    await serve();
+    second.kill();
+    await node.follow(shop(second));
+    await until(() => node.report.problems?.length);
+    const [{ message, host, service: name } = {}] = node.report.problems!;
+    assert.deepEqual(
+      [message, host, name],
+      [`the tasks of shop refuse connections on port ${second.port}`, 'shop.test', 'shop'],
+    );
+    second.server.listen(second.port, '127.0.0.1');
+    await until(() => node.report.problems?.length === 0);
+    assert.equal(second.connections, 1);
+  });
+
   it('is adopted without a reload, and is not set back to an older saved state', async () => {
     await serve();
     const [pid, older] = [await node.workerPid(), node.desired];

@@ -32,6 +32,13 @@ describe('cli: route retry', function () {
     assert.equal(cluster.stacks.written.at(-1)?.Changes?.[0]?.Name, 'a.test');
   });
 
+  it('exits with 1 when the order fails again', async () => {
+    const running = cluster.shoal('route', 'retry', id);
+    await waitFor('the end of the back-off', 30_000, async () => record().Failure === undefined);
+    cluster.certificate(id, cluster.failure());
+    assert.equal((await running).status, 1);
+  });
+
   it('has an admin ask for the renewal of ordered certificates', async () => {
     assert.match((await cluster.shoal('route', 'renew', id)).stderr, /no ordered certificate for a.test/);
     cluster.certificate(id, cluster.issued(90));

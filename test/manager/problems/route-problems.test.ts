@@ -51,6 +51,16 @@ describe('problems of routes', () => {
     assert.deepEqual(listed(), ['service web: a.test on h1, h2: the key is too short']);
   });
 
+  it('lists a wrong port with its own service, and gives a program a minute to listen', async () => {
+    await cluster.service('web', 'a.test=80');
+    await cluster.service('api', 'a.test/api=81');
+    const Problems = [{ Message: 'refused', Host: 'a.test', Service: 'api', Since: cluster.at(0) }];
+    cluster.node('h1', { RouteServer: { IsServing: true, Problems } });
+    assert.deepEqual(listed(), ['(planned) service api: a.test on h1: refused']);
+    cluster.host.clock.advance(60_000);
+    assert.deepEqual(listed(), ['service api: a.test on h1: refused']);
+  });
+
   it('lists the certificates that fail or expire, one problem for each service and cause', async () => {
     cluster.agree();
     cluster.node('h1', { RouteServer: serving });

@@ -73,6 +73,7 @@ describe('options of services in labels', () => {
     ['shoal.rollout.share', '0%', /shoal\.rollout\.share must be a share of new connections from 1% to 99%/],
     ['shoal.rollout.share', '100%', /must be a share of new connections/],
     ['shoal.bogus', 'x', /"shoal\.bogus" is not a known label; .*shoal\.ingress/],
+    ['shoal.routes', 'x', /did you mean shoal\.route\?/],
     ['shoal.', 'x', /"shoal\." is not a known label/],
     ['shoal.ingress', 'near', /shoal\.ingress must be one of all, local, proxy-protocol, not "near"/],
     ['shoal.cron', '* * *', /shoal\.cron must be the five fields of cron/],

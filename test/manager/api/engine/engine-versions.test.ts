@@ -39,7 +39,16 @@ describe('api: an engine that accepts only some API versions', () => {
     it(`answers clients of every version: engine ${release}`, async () => {
       [oldest, newest] = range;
       for (const minor of [24, 41, 52]) {
-        for (const path of ['_ping', 'version', 'info', 'networks', 'services', 'tasks', 'nodes']) {
+        for (const path of [
+          '_ping',
+          'version',
+          'info',
+          'networks',
+          'services',
+          'tasks',
+          'nodes',
+          'distribution/nginx/json',
+        ]) {
           const { status, text } = await api.get(`/v1.${minor}/${path}`);
           assert.equal(status, 200, `1.${minor} ${path}: ${text}`);
         }
