@@ -243,7 +243,7 @@ describe('lab: Debian 13 with systemd', function () {
       h1.shell(`journalctl --sync; journalctl -q -o cat -t shoald --invocation 0 -u shoald ${flags}`);
 
     it('names its processes, and protects them but not the tasks when memory runs out', async () => {
-      await h1.shell(`shoal service create --name socket --constraint node.hostname==h1 --stop-grace-period 0s \
+      await h2.shell(`shoal service create --name socket --constraint node.hostname==h1 --stop-grace-period 0s \
         --with-registry-auth --mount type=bind,source=/var/run/docker.sock,target=/var/run/docker.sock ${registryAddress}/nginx:2`);
       const scoreOf = (name: string) => h1.shell(`cat /proc/$(pgrep -xo ${name})/oom_score_adj`);
       assert.equal(await unit(h1, 'OOMScoreAdjust'), '-500');
