@@ -50,7 +50,7 @@ function renewalTime(issued: NonNullable<HostCertificate['Issued']>, now: number
 }
 
 /** Whether the leader found the fault without a call to the authority, so that it can look again soon. */
-export function isOwnCheck(kind: OrderFailure['Kind']): boolean {
+function isOwnCheck(kind: OrderFailure['Kind']): boolean {
   return kind === 'name' || kind === 'nodes';
 }
 

@@ -49,7 +49,7 @@ export function certificatesIn(secrets: readonly Secret[]): FoundCertificates {
   return byIds.get(ids)!;
 }
 
-export function parseCertificates(text: string): FoundCertificates {
+function parseCertificates(text: string): FoundCertificates {
   const certificates: X509Certificate[] = [];
   const keys: KeyObject[] = [];
   const refuse = (fault: string) => ({ pairs: [], fault });

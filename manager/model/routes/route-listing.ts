@@ -109,7 +109,7 @@ export function routeNodes(view: View): RouteNode[] {
   return chosenRouteServers(view).map((node) => routeNodeOf(view, node));
 }
 
-export function routeNodeOf(view: View, node: ClusterNode): RouteNode {
+function routeNodeOf(view: View, node: ClusterNode): RouteNode {
   const named = { ID: node.ID, Name: nodeName(node) };
   const inability = node.Status.State === 'down' ? 'it is down' : whyCannotServeRoutes(view, node);
   if (inability) return { ...named, State: 'unable', Problems: [{ Message: inability }] };
