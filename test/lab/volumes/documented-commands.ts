@@ -1,16 +1,18 @@
-/** Runs the commands of docs/volumes.md on a host of the lab, so that the tests fail when the page is wrong. */
+/** Runs the commands of the pages about volumes on a host of the lab, so that the tests fail when a page is wrong. */
 import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { type LabHost, repositoryRoot } from '../lab.ts';
 
+const pages = ['docs/volumes.md', 'docs/backups.md', 'docs/restoring.md'];
+
 export const documentedTarget = 's3:https://s3.example.com/shoal';
 
 /** The block of commands that contains `text`, with the example's values replaced. */
 export function documented(text: string, values: Readonly<Record<string, string>>): string {
-  const page = readFileSync(join(repositoryRoot, 'docs/volumes.md'), 'utf8');
+  const page = pages.map((name) => readFileSync(join(repositoryRoot, name), 'utf8')).join('\n');
   const blocks = (page.match(/(^ {4}.*\n)+/gm) ?? []).filter((block) => block.includes(text));
-  assert.equal(blocks.length, 1, `docs/volumes.md must have one block with "${text}"`);
+  assert.equal(blocks.length, 1, `${pages.join(', ')} must have one block with "${text}"`);
   let script = blocks[0]!.replace(/^ {4}/gm, '');
   for (const [example, value] of Object.entries(values)) {
     assert.ok(script.includes(example), `${example} is not in:\n${script}`);

@@ -1,6 +1,6 @@
 /**
  * PostgreSQL is backed up under load, and each backup must restore with correct balances. Then all machines are lost, and
- * new ones get the cluster and its data back by the commands of docs/volumes.md. The old machines have restic from Debian.
+ * new ones get the cluster and its data back by the commands of docs/restoring.md. The old machines have restic from Debian.
  * With `--all`, the target is an S3 server and the new machines have a newer restic; otherwise it is a shared directory.
  */
 import assert from 'node:assert/strict';

@@ -68,7 +68,7 @@ export function chosenSnapshot(
 export function requireFiles({ from, to, snapshot }: Restored): void {
   if (snapshot.mode !== 'dump' || from !== to) return;
   refuse(
-    `snapshot ${shortId(snapshot.id)} is the output of a dump command, not the files of volume ${from}. Restore it with "--as NAME": that volume then has the file "${dumpFile}", which you can load with the database's own tool. If the data of ${from} is lost, first start an empty server with "shoal volume assign ${from} NODE --empty" (docs/volumes.md)`,
+    `snapshot ${shortId(snapshot.id)} is the output of a dump command, not the files of volume ${from}. Restore it with "--as NAME": that volume then has the file "${dumpFile}", which you can load with the database's own tool. If the data of ${from} is lost, first start an empty server with "shoal volume assign ${from} NODE --empty" (docs/restoring.md)`,
   );
 }
 
