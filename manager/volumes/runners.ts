@@ -1,6 +1,7 @@
 /** The list of the runners for the kinds of operations on volumes. */
 
-import { runBackup, runRestore } from './backups/backups.ts';
+import { runBackup } from './backups/backups.ts';
+import { runRestore } from './backups/restores.ts';
 import { runExport, runImport } from './operations/archive.ts';
 import { runMove } from './operations/move.ts';
 import type { Runners } from './operations/operations.ts';

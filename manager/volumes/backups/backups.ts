@@ -1,5 +1,5 @@
 /**
- * Runs backups and restores of volumes. In: their operations in the records. Out: requests with the credentials to the
+ * Runs backups of volumes. In: their operations in the records. Out: requests with the credentials to the
  * one node that does the work, and the state of the backups in the records.
  */
 import type { NodeId } from '../../../proto/objects/ids.ts';
@@ -7,12 +7,7 @@ import { type Labels, type Service, stackLabel, type Volume } from '../../../pro
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
-import type {
-  BackupMethod,
-  BackupRequest,
-  RestoreOperation,
-  SavedVolume,
-} from '../../../proto/volumes/backup-requests.ts';
+import type { BackupMethod, BackupRequest, SavedVolume } from '../../../proto/volumes/backup-requests.ts';
 import type { VolumeRequestOf, VolumeResponseOf } from '../../../proto/volumes/requests.ts';
 import type { View } from '../../model/view.ts';
 import { backupCredentials } from '../../model/volumes/backup-credentials.ts';
@@ -21,7 +16,6 @@ import { afterFailure, afterSuccess } from '../../model/volumes/backup-schedule.
 import { refusalOfSource, sourceOf } from '../../model/volumes/operations.ts';
 import { liveTasksOf, namesPlacedWith } from '../../model/volumes/users.ts';
 import type { OperationRun } from '../operations/operation-run.ts';
-import { replaceData } from '../operations/replace-data.ts';
 
 export async function runBackup(run: OperationRun<BackupOperation>): Promise<void> {
   const { clock } = run.context;
@@ -55,20 +49,8 @@ export async function runBackup(run: OperationRun<BackupOperation>): Promise<voi
   });
 }
 
-export function runRestore(run: OperationRun<RestoreOperation>): Promise<void> {
-  const snapshotOf = ({ Spec }: Volume) => run.operation.Snapshots.find(({ To }) => To === Spec.Name)!;
-  return replaceData(run, {
-    prepare: async (volume) => ({ freeBytes: snapshotOf(volume).Bytes }),
-    async fill(volume, staging) {
-      const { From: name, ID: snapshot } = snapshotOf(volume);
-      const request = () => ({ access: backupCredentials(run.view).access, name, snapshot, staging });
-      await ask(run, run.operation.Target, 'restore', request);
-    },
-  });
-}
-
 /** Repeats the request while the node is unreachable, but not when the node reports that a step took too long. */
-function ask<Kind extends 'backup' | 'restore'>(
+export function ask<Kind extends 'backup' | 'restore'>(
   run: Pick<OperationRun, 'retrying' | 'requestOnce' | 'report'>,
   nodeId: NodeId,
   kind: Kind,
