@@ -3,14 +3,17 @@
  * managers support a higher one, and it is never lowered. Managers learn from the protocol of their links what the
  * others support, and from then on they accept no link with a lower version.
  */
+
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import { daemonVersionLabel } from '../../proto/objects/node-labels.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { Change } from './change.ts';
 import { type Kind, tables } from './tables.ts';
 import type { View } from './view.ts';
 
 /** The first release with each feature version. A new version also needs its number in link-version.ts. */
-const releases: Readonly<Record<number, string>> = { 1: '0.1.0', 2: '0.3.0' };
+const releases: Readonly<Record<number, string>> = { 1: '0.1.0', 2: '0.3.0', 3: '0.4.0' };
 
 export const latestFeatureVersion = Math.max(...Object.keys(releases).map(Number));
 
@@ -66,13 +69,37 @@ export function requireFeatures(
   );
 }
 
+/**
+ * Throws 'failed-precondition', with the managers to upgrade, while the cluster's feature version is below `version`.
+ * `what` is the subject of the message, such as "loading a dump".
+ */
+export function requireFeatureVersion(view: View, version: number, what: string): void {
+  if (featureVersionOf(view) >= version) return;
+  const older = view
+    .list('node')
+    .filter(({ ManagerStatus }) => ManagerStatus !== undefined)
+    .filter(({ Description }) => !supports(Description.Engine.Labels[daemonVersionLabel], version))
+    .map(nodeName);
+  const step =
+    older.length > 0
+      ? `upgrade ${older.join(', ')}`
+      : 'start or demote the managers that are down, then try again';
+  throw new ShoalError(
+    'failed-precondition',
+    `${what} needs Shoal ${releases[version]} or newer on all managers: ${step} (docs/upgrade.md)`,
+  );
+}
+
+function supports(release: string | undefined, version: number): boolean {
+  return version === 1 || (release ?? '').localeCompare(releases[version]!, 'en', { numeric: true }) >= 0;
+}
+
 /** Throws 'failed-precondition' when a node that runs `release` is too old to become a manager of this cluster. */
 export function requireManagerRelease(view: View, node: string, release: string | undefined): void {
   const version = featureVersionOf(view);
-  const least = releases[version]!;
-  if (version === 1 || (release ?? '').localeCompare(least, 'en', { numeric: true }) >= 0) return;
+  if (supports(release, version)) return;
   throw new ShoalError(
     'failed-precondition',
-    `${node} runs ${release ? `Shoal ${release}` : 'an older release'}, but the managers of this cluster need Shoal ${least} or newer. Upgrade shoald on that node, or use it as a worker (docs/upgrade.md)`,
+    `${node} runs ${release ? `Shoal ${release}` : 'an older release'}, but the managers of this cluster need Shoal ${releases[version]} or newer. Upgrade shoald on that node, or use it as a worker (docs/upgrade.md)`,
   );
 }

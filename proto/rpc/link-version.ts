@@ -7,7 +7,7 @@
  */
 
 /** The versions that this release supports. */
-export const linkVersions: readonly number[] = [1, 2];
+export const linkVersions: readonly number[] = [1, 2, 3];
 
 /**
  * Offered in addition, and chosen where there is no common version: the accepting side then sends its

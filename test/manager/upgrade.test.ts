@@ -1,10 +1,12 @@
 /** This version reads, continues and recovers from data of earlier versions. */
+
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { realClock, realRandom } from '../../cli/runtime.ts';
 import { verifyBackup } from '../../manager/backup-verification.ts';
 import { Manager } from '../../manager/manager.ts';
 import { encodeEntry, newMeta } from '../../manager/model/change.ts';
+import { latestFeatureVersion } from '../../manager/model/feature-version.ts';
 import { openKeyFile } from '../../manager/raft/log/key-file.ts';
 import type { RaftStart } from '../../manager/raft/raft-node.ts';
 import { Store } from '../../manager/store/store.ts';
@@ -123,7 +125,11 @@ describe('data of earlier versions', () => {
         const old = await bed.disk.list();
         check(await bed.start({ kind: 'restart' }));
         const { store } = bed.manager;
-        await bed.clock.runUntil(() => store.cluster()?.FeatureVersion === 2, 10_000, 'feature version 2');
+        await bed.clock.runUntil(
+          () => store.cluster()?.FeatureVersion === latestFeatureVersion,
+          10_000,
+          'the latest feature version',
+        );
         for (let number = 1; number <= 30; number += 1) await bed.create(`new-${number}`);
         bed.kill();
         const manager = await bed.start({ kind: 'restart' });

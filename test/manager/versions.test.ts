@@ -2,9 +2,11 @@
  * Managers of builds with different versions of their protocol, on real ports: they agree on one, or explain why they
  * can't.
  */
+
 import assert from 'node:assert/strict';
 import { realRandom } from '../../cli/runtime.ts';
 import { newMeta } from '../../manager/model/change.ts';
+import { latestFeatureVersion } from '../../manager/model/feature-version.ts';
 import type { Message } from '../../manager/raft/core/types.ts';
 import { encodeMessages } from '../../manager/raft/transport/message-codec.ts';
 import type { ReleaseEncoder } from '../../manager/raft/transport/peer.ts';
@@ -83,7 +85,7 @@ describe('managers of two versions', function () {
     assert.equal(manager.store.cluster()!.FeatureVersion, 1);
     await managers.start(absent, { kind: 'resume', unlockKey: undefined });
     await waitFor(
-      () => manager.store.cluster()!.FeatureVersion === 2,
+      () => manager.store.cluster()!.FeatureVersion === latestFeatureVersion,
       boundMs,
       'the feature version is raised',
     );
@@ -93,7 +95,7 @@ describe('managers of two versions', function () {
   it('use the highest common version while they are upgraded one after the other', async () => {
     const builds: Build[] = [];
     for (const [number, seat] of managers.seats.entries()) {
-      const build = new Build('0.4.0', [2, 3]);
+      const build = new Build('0.5.0', [3, 4]);
       builds.push(build);
       await restart(seat, build);
       await settled();
@@ -101,15 +103,15 @@ describe('managers of two versions', function () {
     }
     const written = builds.map((build) => [...build.written].sort());
     // Whether the second was connected to the old one depends on which one led.
-    assert.deepEqual([written[0], written[2]], [[2, 3], [3]]);
+    assert.deepEqual([written[0], written[2]], [[3, 4], [4]]);
   });
 
   it('without a common version report theirs, and which one to upgrade', async () => {
     const odd = managers.seats.find(({ server }) => !server?.manager.isLeader())!;
-    const build = new Build('0.6.0', [4, 5]);
+    const build = new Build('0.7.0', [5, 6]);
     await restart(odd, build);
     const expected =
-      /it runs Shoal 0\.6\.0, which speaks versions 4 and 5 of the managers’ protocol, but Shoal 0\.4\.0 needs version 2 or 3 in this cluster: upgrade the managers that run 0\.4\.0/;
+      /it runs Shoal 0\.7\.0, which speaks versions 5 and 6 of the managers’ protocol, but Shoal 0\.5\.0 needs version 3 or 4 in this cluster: upgrade the managers that run 0\.5\.0/;
     await waitFor(
       () =>
         expected.test(managers.leader().manager.store.get('node', odd.nodeId)?.ManagerStatus?.Problem ?? ''),
@@ -120,12 +122,12 @@ describe('managers of two versions', function () {
     for (const seat of managers.seats) if (seat !== odd) await write(seat, `without-${seat.nodeId}`);
     await assert.rejects(odd.server!.manager.readBarrier(), (error) => {
       assert.ok(isShoalError(error, 'no-quorum'), messageOf(error));
-      assert.match(error.message, /is up, but it runs Shoal 0\.4\.0, .*: upgrade it/);
+      assert.match(error.message, /is up, but it runs Shoal 0\.5\.0, .*: upgrade it/);
       assert.doesNotMatch(error.message, /force-new-cluster/);
       return true;
     });
     assert.equal(build.written.size, 0);
-    await restart(odd, new Build('0.5.0', [3, 4]));
+    await restart(odd, new Build('0.6.0', [4, 5]));
     await odd.server!.manager.readBarrier();
     await waitFor(
       () => managers.leader().manager.store.get('node', odd.nodeId)?.ManagerStatus?.Problem === undefined,

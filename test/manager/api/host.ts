@@ -32,6 +32,7 @@ import type { LogEntry } from '../../../manager/logs/log-cursor.ts';
 import type { LogQuery } from '../../../manager/logs/reader.ts';
 import { Maintenance } from '../../../manager/maintenance/maintenance.ts';
 import { type Change, type Entry, encodeEntry, newMeta } from '../../../manager/model/change.ts';
+import { latestFeatureVersion } from '../../../manager/model/feature-version.ts';
 import { imagesForApi } from '../../../manager/port/cluster-for-api.ts';
 import { preview } from '../../../manager/preview.ts';
 import { ProblemList } from '../../../manager/problems/problem-list.ts';
@@ -325,7 +326,7 @@ export class TestHost implements ApiHost {
       DefaultAddrPool: [],
       SubnetSize: 24,
       DataPathPort: 4789,
-      FeatureVersion: 2,
+      FeatureVersion: latestFeatureVersion,
       JoinTokens: { Worker: 'SWMTKN-1-w', Manager: 'SWMTKN-1-m' },
       Private: { CaKeyPem: 'TOP-SECRET-CA-KEY', NetworkKeys: [] },
     };

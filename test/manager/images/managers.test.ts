@@ -1,4 +1,5 @@
 /** Blobs between real managers, and what nodes get of them, over real TLS and disks. */
+
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -7,6 +8,7 @@ import { buffer } from 'node:stream/consumers';
 import { ClusterImages } from '../../../agent/images/images.ts';
 import { realClock, realRandom } from '../../../cli/runtime.ts';
 import { newMeta } from '../../../manager/model/change.ts';
+import { latestFeatureVersion } from '../../../manager/model/feature-version.ts';
 import { askManager, readBlob } from '../../../proto/images/blob-requests.ts';
 import { asId, newId } from '../../../proto/objects/ids.ts';
 import type { Task } from '../../../proto/objects/objects.ts';
@@ -29,7 +31,11 @@ describe('images: between managers and nodes', function () {
     const host = new TestHost();
     host.become({ kind: 'manager', cluster: managers.leader().cluster() });
     api = await TestApi.start(host);
-    await waitFor(() => store().cluster()?.FeatureVersion === 2, boundMs, 'the feature version');
+    await waitFor(
+      () => store().cluster()?.FeatureVersion === latestFeatureVersion,
+      boundMs,
+      'the feature version',
+    );
     return [...managers.seats];
   }
 

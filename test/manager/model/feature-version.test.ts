@@ -1,4 +1,5 @@
 /** The feature version, and the users that move out of the cluster's object with version 2. */
+
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { unpackMultiple } from 'msgpackr';
@@ -12,14 +13,17 @@ import {
   latestFeatureVersion,
   raiseFeatureVersion,
   requireFeatures,
+  requireFeatureVersion,
   requireManagerRelease,
 } from '../../../manager/model/feature-version.ts';
 import { kinds, tables } from '../../../manager/model/tables.ts';
 import { Store } from '../../../manager/store/store.ts';
 import type { User } from '../../../proto/objects/access.ts';
+import { daemonVersionLabel } from '../../../proto/objects/node-labels.ts';
 import type { Cluster } from '../../../proto/objects/objects.ts';
 import { linkVersions } from '../../../proto/rpc/link-version.ts';
 import { testAccount, testCertificate } from '../certificates/examples.ts';
+import { makeNode } from '../dispatcher/cluster.ts';
 import { testWebhook } from '../notifications/examples.ts';
 import { testUser } from './test-user.ts';
 
@@ -68,7 +72,38 @@ describe('manager/model/feature-version', () => {
   }
 
   it('is not raised beyond what this release supports', () => {
-    assert.deepEqual(raiseFeatureVersion(upgraded(olderStore()), [member('m2', 99)]), []);
+    const store = new Store();
+    apply(store, { op: 'create', kind: 'cluster', object: created });
+    assert.deepEqual(raiseFeatureVersion(store, [member('m2', 99)]), []);
+  });
+
+  it('stays at 2 while a manager runs 0.3.0, and refusals name that manager', () => {
+    const store = upgraded(olderStore());
+    assert.deepEqual(raiseFeatureVersion(store, [member('m2', 3), member('m3', 2)]), []);
+    const load = () => requireFeatureVersion(store, 3, 'loading a dump');
+    assert.throws(load, /on all managers: start or demote the managers that are down, then try again/);
+    for (const [Hostname, release, isManager] of [
+      ['m2', '0.4.0', true],
+      ['m3', '0.3.0', true],
+      ['w1', '0.3.0', false],
+    ] as const) {
+      const node = makeNode(Hostname);
+      const Engine = { ...node.Description.Engine, Labels: { [daemonVersionLabel]: release } };
+      const ManagerStatus = { Addr: `${Hostname}:2377`, Leader: false, Reachability: 'reachable' } as const;
+      const Description = { ...node.Description, Hostname, Engine };
+      apply(store, {
+        op: 'create',
+        kind: 'node',
+        object: { ...node, Description, ...(isManager && { ManagerStatus }) },
+      });
+    }
+    assert.throws(load, {
+      code: 'failed-precondition',
+      message: 'loading a dump needs Shoal 0.4.0 or newer on all managers: upgrade m3 (docs/upgrade.md)',
+    });
+    assert.ok(apply(store, ...raiseFeatureVersion(store, [member('m2', 3), member('m3', 3)])).ok);
+    load();
+    assert.throws(() => requireManagerRelease(store, 'node w1', '0.3.0'), /need Shoal 0\.4\.0/);
   });
 
   it('names the managers to upgrade when a user does not fit into the cluster’s object', () => {
@@ -169,7 +204,8 @@ describe('manager/model/feature-version', () => {
       const [store, older] = [olderStore(), olderStore()];
       for (const step of all) {
         if (step === 'upgrade') {
-          assert.ok(apply(store, ...userMigration(store), ...raiseFeatureVersion(store, [])).ok);
+          const migration = userMigration(store);
+          assert.ok(apply(store, ...(migration.length > 0 ? migration : raiseFeatureVersion(store, []))).ok);
         } else {
           const [records, expected] = [store, older].map((one) => {
             const user = step.stack ? { ...testUser(step.name), Stacks: [step.stack] } : undefined;

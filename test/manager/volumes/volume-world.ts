@@ -2,6 +2,7 @@
 
 import { removal } from '../../../manager/api/routes/nodes.ts';
 import type { Change } from '../../../manager/model/change.ts';
+import { latestFeatureVersion } from '../../../manager/model/feature-version.ts';
 import { volumeNamed } from '../../../manager/model/volumes/claims.ts';
 import { newVolume, nextGeneration } from '../../../manager/model/volumes/records.ts';
 import { NodeTable } from '../../../manager/scheduler/node-table.ts';
@@ -19,7 +20,7 @@ export function mount(Source: string, over: Partial<Mount> = {}): Mount {
 export class VolumeWorld extends World {
   #busy = 0;
 
-  constructor(featureVersion = 2) {
+  constructor(featureVersion = latestFeatureVersion) {
     const Description = { Engine: { Labels: { [capabilitiesLabel]: 'volumes' } } };
     super(['n1', 'n2', 'n3'].map((id) => makeNode(id, { Description })));
     this.setFeatureVersion(featureVersion);
