@@ -1,27 +1,6 @@
 /** Values as docker writes them for people: times, durations, sizes, states and names. Pure. */
 
-/** `3 minutes ago` for a time, as Docker writes it. */
-export function ago(timestamp: string, nowMs: number): string {
-  return `${duration(nowMs - Date.parse(timestamp))} ago`;
-}
-
-/** `About a minute` for a duration, as Docker writes it. */
-export function duration(durationMs: number): string {
-  const seconds = Math.floor(durationMs / 1000);
-  if (seconds < 1) return 'Less than a second';
-  if (seconds === 1) return '1 second';
-  if (seconds < 60) return `${seconds} seconds`;
-  const minutes = Math.floor(seconds / 60);
-  if (minutes === 1) return 'About a minute';
-  if (minutes < 60) return `${minutes} minutes`;
-  const hours = Math.round(minutes / 60);
-  if (hours === 1) return 'About an hour';
-  if (hours < 48) return `${hours} hours`;
-  if (hours < 24 * 14) return `${Math.floor(hours / 24)} days`;
-  if (hours < 24 * 60) return `${Math.floor(hours / 24 / 7)} weeks`;
-  if (hours < 24 * 365 * 2) return `${Math.floor(hours / 24 / 30)} months`;
-  return `${Math.floor(hours / 24 / 365)} years`;
-}
+export { ago, duration } from '../../proto/syntax/duration.ts';
 
 /** Text cut to `length` characters, the last one an ellipsis. */
 export function cut(text: string, length: number): string {

@@ -14,6 +14,8 @@ export interface Volume extends Meta<VolumeId> {
   Generation: number;
   /** The generation of the last `shoal volume assign`. The data since then may lack what earlier backups have. */
   AssignedGeneration?: number;
+  /** The last restore. The later snapshots of that series continue data that a user has chosen. At: RFC 3339. */
+  Restored?: { Series: string; At: string };
   /** No task has started on the volume yet. The record is removed again if none does. */
   IsReserved?: true;
   /** What the owner has reported of this generation. From then on, a task starts only while that is still there. */

@@ -35,6 +35,11 @@ export function nextGeneration({ Seen: _, IsReserved: __, ...volume }: Volume, n
   return { ...volume, NodeID: node.ID, Hostname: nodeName(node), Generation: volume.Generation + 1 };
 }
 
+/** The series of the volume's new snapshots. Another one begins whenever the data may lack what earlier backups have. */
+export function seriesOf({ ID, AssignedGeneration = 0 }: Volume): string {
+  return `${ID}-${AssignedGeneration}`;
+}
+
 /**
  * The names without a record whose data only `node` has. Its report is removed with the node, so they need a record
  * then. Volumes that a service uses on any node are left out, because a record would make its tasks wait.

@@ -2,6 +2,7 @@
 import type { Volume } from '../../../proto/objects/objects.ts';
 import type { RestoreOperation } from '../../../proto/volumes/backup-requests.ts';
 import { backupCredentials } from '../../model/volumes/backup-credentials.ts';
+import { seriesOf } from '../../model/volumes/records.ts';
 import type { OperationRun } from '../operations/operation-run.ts';
 import { replaceData } from '../operations/replace-data.ts';
 import { ask } from './backups.ts';
@@ -15,5 +16,9 @@ export function runRestore(run: OperationRun<RestoreOperation>): Promise<void> {
       const request = () => ({ access: backupCredentials(run.view).access, name, snapshot, staging });
       await ask(run, run.operation.Target, 'restore', request);
     },
+    committed: (volume) => ({
+      ...volume,
+      Restored: { Series: seriesOf(volume), At: new Date(run.context.clock.now()).toISOString() },
+    }),
   });
 }

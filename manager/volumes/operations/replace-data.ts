@@ -28,6 +28,8 @@ export interface DataSource {
   verify?(volume: Volume, staging: string): Promise<void>;
   /** Throws when the data must no longer be replaced. Called before the tasks are stopped, and for the commit. */
   check?(): void;
+  /** Changes each record in the entry that gives it the new data. */
+  committed?(volume: Volume): Volume;
 }
 
 type Run = OperationRun<ReplaceOperation>;
@@ -163,7 +165,7 @@ async function commit(run: Run, source: DataSource): Promise<void> {
   await run.update({ Step: 'activate', IsCommitted: true, Progress }, (volume) => {
     if (volume.Operation?.IsCommitted) return volume;
     check(run, source);
-    return nextGeneration(volume, targetOf(run));
+    return nextGeneration(source.committed?.(volume) ?? volume, targetOf(run));
   });
 }
 

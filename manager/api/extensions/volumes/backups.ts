@@ -39,6 +39,7 @@ import {
   nodeForSnapshots,
   type Restored,
   requireFiles,
+  requireObviousChoice,
   restoreChanges,
   snapshotOfRun,
 } from './restore-plan.ts';
@@ -125,20 +126,23 @@ async function prepareRestore(host: ApiHost, request: Request, wanted: Required<
     : defaultTarget(store, from, to, cluster.nodeId);
   const location = backupSettings(store).target;
   const where = isS3Target(location) ? `in ${location}` : `in ${location} on node ${nodeName(target)}`;
-  const snapshot = chosenSnapshot(
-    from,
-    await snapshotsOf(host, request, from, target),
-    wanted.Snapshot,
-    where,
-  );
+  const saved = new Map([[from, await snapshotsOf(host, request, from, target)]]);
+  const snapshot = chosenSnapshot(from, saved.get(from)!, wanted.Snapshot, where);
   const restored: Restored[] = [{ from, to, snapshot }];
   requireFiles({ from, to, snapshot });
   for (const name of wanted.Alone || to !== from ? [] : namesRestoredWith(store, from, snapshot)) {
-    const all = await snapshotsOf(host, request, name, target);
-    restored.push({ from: name, to: name, snapshot: snapshotOfRun(name, all, snapshot) });
+    saved.set(name, await snapshotsOf(host, request, name, target));
+    restored.push({ from: name, to: name, snapshot: snapshotOfRun(name, saved.get(name)!, snapshot) });
   }
   const options = { target, isForced: wanted.Force, newId: idMaker(host) };
-  const start = () => restoreChanges(store, restored, { ...options, now: host.clock.now() });
+  const start = () => {
+    const now = host.clock.now();
+    const started = restoreChanges(store, restored, { ...options, now });
+    // This refusal comes last, so that the commands in it are not refused for another reason.
+    for (const one of wanted.Snapshot === 'latest' ? restored : [])
+      requireObviousChoice(store, one, saved.get(one.from)!, wanted, now);
+    return started;
+  };
   const intent = () => volumeRestore(visibleStore(cluster, request), restored, target);
   return { cluster, target, snapshot, restored, start, intent };
 }

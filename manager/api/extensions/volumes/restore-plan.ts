@@ -1,9 +1,11 @@
 /** Decides what a restore replaces and where, and makes the changes that start it. Pure. Refusals are thrown. */
+import type { RestoreVolumeRequest } from '../../../../proto/api/backups.ts';
 import { type Snapshot, shortId, snapshotsMatching } from '../../../../proto/backup/snapshot-tags.ts';
 import type { NewId, NodeId, VolumeId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { ago } from '../../../../proto/syntax/duration.ts';
 import { dumpFile, type RestoreOperation } from '../../../../proto/volumes/backup-requests.ts';
 import { stackOfVolume } from '../../../model/access/ownership.ts';
 import type { Change } from '../../../model/change.ts';
@@ -15,6 +17,9 @@ import { newVolume } from '../../../model/volumes/records.ts';
 import { namesPlacedWith } from '../../../model/volumes/users.ts';
 import { checkUnrecorded } from './archive-plan.ts';
 import { requireNoOperation } from './volume-lookup.ts';
+
+/** How many earlier series a refusal names. */
+const namedSeries = 3;
 
 /** A snapshot of the volume `from`, and the volume that gets its data. */
 export interface Restored {
@@ -62,6 +67,32 @@ export function chosenSnapshot(
       ? `has no snapshots ${where}`
       : `has no snapshot ${wanted}: see "shoal volume snapshots ${name}"`;
   throw new ShoalError('not-found', `volume ${name} ${fault}`);
+}
+
+/**
+ * Throws when `snapshot`, which the user has not named, may lack the data of earlier ones: it is of a volume that has
+ * started again, empty or from an older copy. `all` are the snapshots of the volume `name`.
+ */
+export function requireObviousChoice(
+  view: View,
+  { from: name, snapshot }: Restored,
+  all: readonly Snapshot[],
+  { Node, As, Force, Alone }: Required<RestoreVolumeRequest>,
+  now: number,
+): void {
+  const { Series, At = '' } = volumeNamed(view, name)?.Restored ?? {};
+  // A snapshot that Shoal did not make has no series.
+  if (snapshot.series === '' || (snapshot.series === Series && snapshot.time > At)) return;
+  const others = all.filter(({ series }) => series !== '' && series !== snapshot.series);
+  const lastOfSeries = others.filter((one) => one === others.findLast(({ series }) => series === one.series));
+  if (lastOfSeries.length === 0) return;
+  const flags = [Node && ` --node ${Node}`, As && ` --as ${As}`, Force && ' --force', Alone && ' --alone'];
+  const choice = ({ id, time, node }: Snapshot) =>
+    `${shortId(id)}, made ${ago(time, now).toLowerCase()} on node ${node}: "shoal volume restore ${name} ${shortId(id)}${flags.filter(Boolean).join('')}"`;
+  const earlier = lastOfSeries.slice(-namedSeries).reverse();
+  refuse(
+    `the latest snapshot of volume ${name} may lack data that earlier ones have: the volume has started again between them, after "shoal volume assign", after its removal, or in another cluster. Name the snapshot that you want. The last one before that is ${earlier.map(choice).join('. The last one before an earlier start is ')}. The latest is ${choice(snapshot)}. "shoal volume snapshots ${name}" lists all of them`,
+  );
 }
 
 /** A dump in the place of a database's files would leave it without its data. */

@@ -1,0 +1,135 @@
+/** Which snapshot a restore chooses, and when it loads a dump. Nodes answer with the snapshots of a table. */
+
+import assert from 'node:assert/strict';
+import type { ManagedCluster } from '../../../../../manager/api/api-host.ts';
+import { seriesOf } from '../../../../../manager/model/volumes/records.ts';
+import type { Snapshot } from '../../../../../proto/backup/snapshot-tags.ts';
+import type { RestoreOperation } from '../../../../../proto/volumes/backup-requests.ts';
+import { base64, succeeds, TwoStacks } from '../../access/two-stacks.ts';
+import { TestVolumes } from './test-volumes.ts';
+
+describe('API: restores of volumes', () => {
+  let stacks: TwoStacks;
+  let cluster: TestVolumes;
+  let saved: Record<string, Snapshot[]>;
+
+  const hoursAgo = (hours: number) => new Date(cluster.host.clock.now() - hours * 3_600_000).toISOString();
+  const restore = (name: string, body: object = {}) =>
+    stacks.local.post(`/swarm/volumes/${name}/restore`, body);
+  const operation = (name: string) => cluster.volume(name).Operation as RestoreOperation;
+
+  /** Adds a snapshot in the volume's present series. */
+  function save(name: string, id: string, hours: number, more: Partial<Snapshot> = {}): void {
+    const volume = cluster.volume(name);
+    const facts = { cluster: 'c', stack: '', run: id, mode: 'pause', bytes: 1, together: [] };
+    saved[name] ??= [];
+    saved[name].push({
+      id,
+      time: hoursAgo(hours),
+      series: seriesOf(volume),
+      node: volume.Hostname,
+      ...facts,
+      ...more,
+    });
+  }
+
+  async function refusal(name: string, body: object = {}): Promise<string> {
+    const { status, json } = await restore(name, body);
+    assert.equal(status, 400);
+    return json.message;
+  }
+
+  const assignEmpty = (name: string, Node: string) =>
+    succeeds(stacks.local.post(`/swarm/volumes/${name}/assign`, { Node, Empty: true }));
+
+  beforeEach(async () => {
+    stacks = await TwoStacks.start();
+    cluster = new TestVolumes(stacks.local);
+    saved = {};
+    cluster.record('orders', 'h1');
+    await succeeds(stacks.local.post('/secrets/create', { Name: 'keys', Data: base64('RESTIC_PASSWORD=x') }));
+    const object = cluster.host.store.cluster()!;
+    const Labels = { 'shoal.backup.target': '/mnt/backups', 'shoal.backup.secret': 'keys' };
+    cluster.host.apply([
+      { op: 'update', kind: 'cluster', object: { ...object, Spec: { ...object.Spec, Labels } } },
+    ]);
+    Object.assign((cluster.host.membership() as { cluster: ManagedCluster }).cluster.volumeHosts, {
+      request: async (_node: string, _kind: string, { name }: { name: string }) => ({
+        snapshots: saved[name] ?? [],
+      }),
+    });
+  });
+  afterEach(() => stacks.close());
+
+  describe('without the id of a snapshot', () => {
+    for (const mode of ['pause', 'dump']) {
+      it(`names both snapshots when the latest one was made after assign --empty (mode ${mode})`, async () => {
+        save('orders', 'aa', 30, { mode });
+        save('orders', 'bb', 6, { mode });
+        await assignEmpty('orders', 'h2');
+        save('orders', 'cc', 0.5, { mode });
+        const message = await refusal('orders', { As: 'copy' });
+        assert.match(
+          message,
+          /before that is bb, made 6 hours ago on node h1: "shoal volume restore orders bb --as copy"/,
+        );
+        assert.match(
+          message,
+          /latest is cc, made 30 minutes ago on node h2: "shoal volume restore orders cc --as copy"/,
+        );
+        await succeeds(restore('orders', { Snapshot: 'bb', As: 'copy' }));
+        await succeeds(restore('orders', { Snapshot: 'cc', As: 'other' }));
+      });
+    }
+
+    it('chooses the latest one when no backup was made after the assignment', async () => {
+      save('orders', 'aa', 6);
+      await assignEmpty('orders', 'h2');
+      await succeeds(restore('orders', { Force: true }));
+      assert.equal(operation('orders').Snapshots[0]?.ID, 'aa');
+    });
+
+    it('names the last snapshot of a removed volume and of another cluster, with the flags that were given', async () => {
+      save('orders', 'aa', 9, { cluster: 'lost', series: 'first-0' });
+      save('orders', 'bb', 6, { series: 'removed-0' });
+      save('orders', 'cc', 3);
+      const commands = (await refusal('orders', { Node: 'h2', Force: true })).match(
+        /shoal volume restore [^"]*/g,
+      );
+      assert.deepEqual(
+        commands,
+        ['bb', 'aa', 'cc'].map((id) => `shoal volume restore orders ${id} --node h2 --force`),
+      );
+    });
+
+    it('refuses when only a volume that is restored with it has started again', async () => {
+      cluster.record('log', 'h1');
+      await cluster.create('db', ['orders', 'log']);
+      save('orders', 'aa', 6, { run: 'one', together: ['log'] });
+      save('log', 'bb', 6, { run: 'one', together: ['orders'], series: 'removed-0' });
+      save('orders', 'cc', 3, { run: 'two', together: ['log'] });
+      save('log', 'dd', 3, { run: 'two', together: ['orders'] });
+      assert.match(await refusal('orders', { Force: true }), /"shoal volume restore log bb --force"/);
+      await succeeds(restore('log', { Snapshot: 'bb', Force: true }));
+      assert.deepEqual(
+        operation('orders').Snapshots.map(({ ID }) => ID),
+        ['bb', 'aa'],
+      );
+    });
+
+    it('chooses a snapshot that was made after a restore, until the volume starts again', async () => {
+      save('orders', 'aa', 9, { series: 'removed-0' });
+      save('orders', 'bb', 6);
+      const volume = cluster.volume('orders');
+      const Restored = { Series: seriesOf(volume), At: hoursAgo(5) };
+      cluster.host.apply([{ op: 'update', kind: 'volume', object: { ...volume, Restored } }]);
+      assert.match(await refusal('orders', { As: 'copy' }), /The latest is bb/);
+      save('orders', 'cc', 4);
+      await succeeds(restore('orders', { As: 'copy' }));
+      assert.equal(operation('copy').Snapshots[0]?.ID, 'cc');
+      await assignEmpty('orders', 'h2');
+      save('orders', 'dd', 3);
+      assert.match(await refusal('orders', { As: 'other' }), /before that is cc.*The latest is dd/);
+    });
+  });
+});
