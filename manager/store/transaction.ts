@@ -8,6 +8,7 @@ import type { TaskId } from '../../proto/objects/ids.ts';
 import { engineUnavailableLabel } from '../../proto/objects/node-labels.ts';
 import { type ApplyResult, type Change, mayBecomeDesired, monotonicTaskFields } from '../model/change.ts';
 import { featureVersionOf } from '../model/feature-version.ts';
+import { imageRefusal } from '../model/images/image-changes.ts';
 import { describeTakenRoute } from '../model/routes/route-checks.ts';
 import {
   addedReferences,
@@ -85,11 +86,12 @@ export class Transaction {
   }
 
   /**
-   * Returns the refusal if two objects would have the same claim; to be called after all changes. `holderOf`
-   * returns a claim's holder before the entry.
+   * Returns the refusal if two objects would have the same claim, or a revision would lack its image; to be called
+   * after all changes. `holderOf` returns a claim's holder before the entry.
    */
   conflict(holderOf: (claim: string) => Holder | undefined): Refusal | undefined {
-    if (!this.#hasNewClaims) return undefined;
+    const refusal = (this.#objects.image || this.#objects.revision) && imageRefusal(this.#view, this.events);
+    if (refusal || !this.#hasNewClaims) return refusal;
     const taken = new Map<string, Holder>();
     for (const { kind, object } of this.events) {
       if (this.#objects[kind]?.get(object.ID) !== object) continue;

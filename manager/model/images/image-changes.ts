@@ -1,15 +1,19 @@
 /** The changes that store, remove and expire the records of images. */
+
 import { z } from 'zod';
 import type { ImageRemoval } from '../../../proto/api/images.ts';
-import { isDigest, storedReferenceOf } from '../../../proto/images/cluster-images.ts';
+import { clusterNameOf, isDigest, storedReferenceOf } from '../../../proto/images/cluster-images.ts';
+import { pushAgain } from '../../../proto/images/manifest.ts';
 import type { Image } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
-import type { Change } from '../change.ts';
+import type { ApplyResult, Change } from '../change.ts';
+import { featureVersionOf } from '../feature-version.ts';
 import { stackByLabel } from '../kinds/kind.ts';
 import { nothing, type Reconciler, reconciliation } from '../reconciler-interface.ts';
+import type { StoreEvent } from '../store-event.ts';
 import { beganAt } from '../stored-time.ts';
 import type { View } from '../view.ts';
-import { referenceOf, revisionsWith, usersOfImage } from './image-use.ts';
+import { imagesFor, referenceOf, revisionsWith, usersOfImage } from './image-use.ts';
 
 /** How long a push may take until the deploy that uses it. */
 export const pushGraceMs = 3_600_000;
@@ -93,6 +97,35 @@ export function removalChanges(
     },
     changes: [...removed.map(remove), ...kept.flatMap(({ image }) => (image.IsTagged ? untag(image) : []))],
   };
+}
+
+/**
+ * The refusal of an entry that would leave a revision without its image, because a removal and a deploy were decided at
+ * the same time. `view` is the state before the entry.
+ */
+export function imageRefusal(
+  view: View,
+  events: readonly StoreEvent[],
+): (ApplyResult & { ok: false }) | undefined {
+  // Managers of 0.3.0 apply such an entry, and all managers must have the same result.
+  if (featureVersionOf(view) < 3) return undefined;
+  for (const { kind, op, object } of events) {
+    if (kind === 'image' && op === 'remove' && revisionsWith(view, object).length > 0)
+      return { ok: false, code: 'out-of-sequence', message: 'update out of sequence' };
+    if (kind !== 'revision' || op !== 'create') continue;
+    const image = object.Spec.TaskTemplate.ContainerSpec?.Image ?? '';
+    const reference = storedReferenceOf(image);
+    if (reference === undefined || imagesFor(view, image).length > 0) continue;
+    // A service that lost its image under an earlier release can still be changed.
+    if (view.find('revision', 'image', reference).length > 0) continue;
+    const name = clusterNameOf(image) ?? image;
+    return {
+      ok: false,
+      code: 'invalid-argument',
+      message: `image ${name} was removed meanwhile: ${pushAgain(name)}`,
+    };
+  }
+  return undefined;
 }
 
 /** Removes the records that have neither a tag nor a revision. Each manager then removes the blobs that no record has. */

@@ -128,6 +128,7 @@ export class TestHost implements ApiHost {
   readonly blobFolder = path.join(os.tmpdir(), `shoal-blobs-${randomUUID()}`);
   disk: DiskSpace = { totalBytes: 100 * 2 ** 30, freeBytes: 50 * 2 ** 30, freeInodes: Infinity };
   #state: Membership;
+  readonly #beforeCommit: (() => unknown)[] = [];
 
   constructor() {
     this.store.onCommit((commit) => this.problems.onCommit(commit));
@@ -232,6 +233,11 @@ export class TestHost implements ApiHost {
     return Promise.resolve(this.engineFacts);
   }
 
+  /** Runs `action` after the next request has decided its changes, and before they are applied. */
+  beforeNextCommit(action: () => unknown): void {
+    this.#beforeCommit.push(action);
+  }
+
   /** Applies changes as the log would, and returns their index. Throws the store's error. */
   apply(changes: readonly Change[], audit: Entry['audit'] = []): number {
     const index = this.store.index + 1;
@@ -254,7 +260,7 @@ export class TestHost implements ApiHost {
       store: this.store,
       nodeId: this.nodeId,
       propose: async (changes, audit) => {
-        await Promise.resolve();
+        await this.#beforeCommit.shift()?.();
         return this.apply(changes, audit);
       },
       preview: (changes) => preview(this.store, changes, this.clock.now(), () => newId(this.random)),

@@ -132,6 +132,38 @@ describe('images: the API', () => {
     });
   });
 
+  it('refuses a removal when a deploy has taken the image meanwhile', async () => {
+    const { Reference } = await push(api, 'app', first);
+    cluster.host.beforeNextCommit(() => succeeds(create(Reference)));
+    const { status, text } = await api.delete('/swarm/images?name=app');
+    assert.equal(status, 409, text);
+    assert.match(text, /is used by my_app/);
+    assert.deepEqual((await list())[0]?.Services, ['my_app']);
+  });
+
+  it('refuses a deploy when the image was removed meanwhile', async () => {
+    const { Reference } = await push(api, 'app', first);
+    cluster.host.beforeNextCommit(() => succeeds(api.delete('/swarm/images?name=app')));
+    const { status, text } = await create(Reference);
+    assert.equal(status, 400, text);
+    assert.match(text, /image app:latest was removed meanwhile: run `shoal compose up --build`/);
+    assert.deepEqual(cluster.host.store.find('service', 'name', 'my_app'), []);
+  });
+
+  it('applies both as managers of 0.3.0 do while there are some, and rolls that service back later', async () => {
+    const { host } = cluster;
+    const setFeatureVersion = (FeatureVersion: number) =>
+      host.apply([{ op: 'update', kind: 'cluster', object: { ...host.store.cluster()!, FeatureVersion } }]);
+    setFeatureVersion(2);
+    const { Reference } = await push(api, 'app', first);
+    host.beforeNextCommit(() => succeeds(api.delete('/swarm/images?name=app')));
+    await succeeds(create(Reference));
+    setFeatureVersion(3);
+    await update('nginx');
+    const { ID, Version, Spec } = cluster.service('my_app');
+    await succeeds(api.post(`/services/${ID}/update?version=${Version.Index}&rollback=previous`, Spec));
+  });
+
   it('removes one image of a name by the beginning of its digest', async () => {
     const { Digest, Reference } = await push(api, 'app', first);
     await push(api, 'app', second);
