@@ -2,8 +2,8 @@
  * Authorizes callers on the cluster's port beyond TLS: certificates stay valid after a node's removal and a manager's
  * demotion, but the rights end.
  *
- * In: calls, the store, the Raft group. Out: the caller's identity, or an error. Checks that need the newest entries
- * are made on the leader only, because a manager that is behind must not reject a node that has just joined.
+ * In: calls, the store, the Raft group. Out: the caller's identity, or an error. A follower may be behind, so it
+ * rejects only what it knows to have ended: it must not reject a node that has just joined or was just promoted.
  */
 import { X509Certificate } from 'node:crypto';
 import { asId, type ClusterId, type NodeId } from '../proto/objects/ids.ts';
@@ -27,7 +27,8 @@ export interface CallersOptions {
 
 /**
  * As requireRole. Also rejects certificates of other clusters and, on the leader, removed nodes ('not-found', by
- * which an agent learns of its removal) and, for calls between managers, nodes that are none.
+ * which an agent learns of its removal) and, for calls between managers, nodes that are none. Followers reject
+ * the same calls of former managers.
  */
 export function callerAuthorization({ clusterId, store, raft, isLeading }: CallersOptions): RequireCaller {
   return (call, ...roles) => {
@@ -38,9 +39,15 @@ export function callerAuthorization({ clusterId, store, raft, isLeading }: Calle
         `node ${caller.nodeId} belongs to another cluster (${caller.clusterId})`,
       );
     }
-    if (!isLeading()) return caller;
+    const isLeader = isLeading();
+    if (!isLeader && (raft.standing(caller.nodeId) !== 'former' || mayReEnrol(store, call, caller.nodeId)))
+      return caller;
     if (!store.get('node', asId<NodeId>(caller.nodeId))) {
-      throw new ShoalError('not-found', `node ${caller.nodeId} not found: it was removed from the cluster`);
+      // An agent ends its tasks on 'not-found', so only the leader may answer with it.
+      throw new ShoalError(
+        isLeader ? 'not-found' : 'permission-denied',
+        `node ${caller.nodeId} not found: it was removed from the cluster`,
+      );
     }
     if (!roles.includes('worker') && raft.standing(caller.nodeId) !== 'member') {
       throw new ShoalError(

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
-import { encodeEntry } from '../../manager/model/change.ts';
+import { realClock } from '../../cli/runtime.ts';
+import { type Change, encodeEntry } from '../../manager/model/change.ts';
 import { encodeMessages } from '../../manager/raft/transport/message-codec.ts';
+import { askManager } from '../../proto/images/blob-requests.ts';
 import type { ClusterId } from '../../proto/objects/ids.ts';
 import type { NodeIdentity, RpcChannel } from '../../proto/rpc/grpc.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
@@ -138,6 +140,39 @@ describe('callers on the cluster’s port', function () {
     link.write(encodeMessages([{ type: 'MsgHeartbeatResp', from: raftId, to, term }]));
     assert.equal((await heard).kind, 'messages');
     link.destroy();
+  });
+
+  it('that were managers are refused by followers too, and everywhere after their removal', async () => {
+    const seat = await managers.join();
+    const { manager } = managers.leader();
+    const follower = managers.seats.find(({ server }) => server && server.manager !== manager)!;
+    const channel = managers.channel(follower.address, seat.identity);
+    const commit = async (change: Change) => {
+      await manager.propose([change]);
+      await follower.server!.manager.readBarrier();
+    };
+    const { ID: id, Spec } = manager.store.get('node', seat.nodeId)!;
+    await channel.call('WallClock', 'Read', {});
+    await commit({ op: 'merge', kind: 'node', id, fields: { Spec: { ...Spec, Role: 'worker' } } });
+    await waitFor(
+      () => follower.server!.manager.raft.standing(id) === 'former',
+      boundMs,
+      'it left the group',
+    );
+    await managers.stop(seat);
+    await refused(
+      channel.call('WallClock', 'Read', {}),
+      'permission-denied',
+      /not one of the cluster's managers/,
+    );
+    const options = { identity: seat.identity, clock: realClock, signal: new AbortController().signal };
+    const askForImage = () => askManager(follower.address, 'content', { image: 'app' }, options);
+    await assert.rejects(askForImage(), /has no task with this image/, 'it is still a worker');
+    await commit({ op: 'remove', kind: 'node', id });
+    const words = /was removed from the cluster/;
+    await assert.rejects(askForImage(), words);
+    await refused(channel.call('WallClock', 'Read', {}), 'permission-denied', words);
+    assert.match(await ended(channel.client('Exec').Carry()), words);
   });
 
   it('with random data in every field crash nothing', async () => {
