@@ -27,7 +27,7 @@ export const networkKeyRotation: Reconciler = {
       NetworkKeys: rotated(cluster.Private.NetworkKeys, newId),
       NetworkKeysSince: now,
     };
-    const change = { op: 'merge', kind: 'cluster', id: cluster.ID, fields: { Private } } as const;
+    const change = { op: 'update', kind: 'cluster', object: { ...cluster, Private } } as const;
     return reconciliation([change], now + rotationPeriodMs);
   },
 };

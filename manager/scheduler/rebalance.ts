@@ -108,10 +108,9 @@ function* bestMoves(
 /** Changes that mark the tasks to move. */
 export function changesOfMoves(moves: readonly Move[]): Change[] {
   return moves.map(({ task, reason }) => ({
-    op: 'merge',
+    op: 'update',
     kind: 'task',
-    id: task.ID,
-    fields: { Private: { ...task.Private, Move: { Reason: reason } } },
+    object: { ...task, Private: { ...task.Private, Move: { Reason: reason } } },
   }));
 }
 

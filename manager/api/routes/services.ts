@@ -1,6 +1,7 @@
 /** /services */
 
 import { type Request, Router } from 'express';
+import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import { asSwarmError, swarmError } from '../../../proto/api/http-errors.ts';
 import type { RunsAnswer } from '../../../proto/api/services.ts';
 import type { CronRun, Service, ServiceMode } from '../../../proto/objects/objects.ts';
@@ -80,25 +81,7 @@ export function serviceRoutes(host: ApiHost): Router {
     response.json(serviceResponse(insertDefaults ? withDefaults(service) : service));
   });
   routes.post('/services/:id/rebalance', async (request, response) => {
-    const isDryRun = looseFlag(request, 'dry-run');
-    const cluster = await managedCluster(host, request);
-    const service = lookup(cluster.store, 'service', pathOf(request, 'id'));
-    if (modeName(service.Spec.Mode) !== 'Replicated') {
-      throw new ShoalError(
-        'invalid-argument',
-        `service ${service.Spec.Name} is not replicated: its tasks can't be moved to other nodes`,
-      );
-    }
-    const { moves, changes } = cluster.rebalance(service);
-    if (!isDryRun && changes.length > 0) await commit(cluster, changes);
-    const answer = moves.map(({ task, from, to, reason }) => ({
-      TaskID: task.ID,
-      Slot: task.Slot,
-      From: from,
-      To: to,
-      Reason: reason,
-    }));
-    response.json({ Moves: answer });
+    response.json({ Moves: await retryOnConflict(() => rebalance(host, request)) });
   });
   routes.post('/services/:id/update', async (request, response) => {
     const { cluster, changes, warnings } = await planUpdate(host, request);
@@ -286,4 +269,26 @@ function randomName(random: Random): string {
   const [first, second, ...rest] = random.bytes(4);
   const suffix = rest.map((byte) => byte.toString(16).padStart(2, '0')).join('');
   return `${adjectives[first! % adjectives.length]}_${nouns[second! % nouns.length]}_${suffix}`;
+}
+
+/** Marks the tasks to move, and returns the moves. */
+async function rebalance(host: ApiHost, request: Request) {
+  const isDryRun = looseFlag(request, 'dry-run');
+  const cluster = await managedCluster(host, request);
+  const service = lookup(cluster.store, 'service', pathOf(request, 'id'));
+  if (modeName(service.Spec.Mode) !== 'Replicated') {
+    throw new ShoalError(
+      'invalid-argument',
+      `service ${service.Spec.Name} is not replicated: its tasks can't be moved to other nodes`,
+    );
+  }
+  const { moves, changes } = cluster.rebalance(service);
+  if (!isDryRun && changes.length > 0) await commit(cluster, changes);
+  return moves.map(({ task, from, to, reason }) => ({
+    TaskID: task.ID,
+    Slot: task.Slot,
+    From: from,
+    To: to,
+    Reason: reason,
+  }));
 }

@@ -1,5 +1,7 @@
 /** /tasks */
+
 import { Router } from 'express';
+import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { NodeId, ServiceId } from '../../../proto/objects/ids.ts';
 import { type Service, stackLabel, type Task } from '../../../proto/objects/objects.ts';
 import { isTerminal, taskStates } from '../../../proto/objects/task-state.ts';
@@ -39,19 +41,24 @@ export function taskRoutes(host: ApiHost): Router {
   });
   // Not part of Docker's API. The orchestrator creates the new task.
   routes.post('/tasks/:id/restart', async (request, response) => {
-    const cluster = await managedCluster(host, request);
-    const { ID, Status, Private, JobIteration } = lookup(cluster.store, 'task', pathOf(request, 'id'));
-    if (JobIteration || !isTerminal(Status.State)) {
-      throw new ShoalError(
-        'failed-precondition',
-        `task ${ID} ${JobIteration ? 'belongs to a job' : 'has not ended'}: use "docker service update --force" to replace the service's tasks`,
-      );
-    }
-    const fields = { Private: { ...Private, IsRestartRequested: true as const } };
-    await commit(cluster, [{ op: 'merge', kind: 'task', id: ID, fields }]);
+    await retryOnConflict(async () =>
+      requestRestart(await managedCluster(host, request), pathOf(request, 'id')),
+    );
     response.json({});
   });
   return routes;
+}
+
+async function requestRestart(cluster: ManagedCluster, id: string): Promise<void> {
+  const task = lookup(cluster.store, 'task', id);
+  if (task.JobIteration || !isTerminal(task.Status.State)) {
+    throw new ShoalError(
+      'failed-precondition',
+      `task ${task.ID} ${task.JobIteration ? 'belongs to a job' : 'has not ended'}: use "docker service update --force" to replace the service's tasks`,
+    );
+  }
+  const Private = { ...task.Private, IsRestartRequested: true as const };
+  await commit(cluster, [{ op: 'update', kind: 'task', object: { ...task, Private } }]);
 }
 
 function listTasks(cluster: ManagedCluster, filters: Filters): Task[] {

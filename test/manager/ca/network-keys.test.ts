@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { networkKeyRotation, rotated, rotationPeriodMs } from '../../../manager/ca/network-keys.ts';
+import type { Change } from '../../../manager/model/change.ts';
 import { Store } from '../../../manager/store/store.ts';
 import { type Id, type NewId, newId } from '../../../proto/objects/ids.ts';
 import type { Cluster, NetworkKey } from '../../../proto/objects/objects.ts';
@@ -59,5 +60,22 @@ describe('ca: the keys of stock workers’ networks', () => {
       [2, 3, 4, 2, 3, 5],
     );
     assert.deepEqual(look(start + rotationPeriodMs + 5).changes, []);
+  });
+
+  it('do not undo a change of the cluster’s other keys at the same time', () => {
+    const store = new Store();
+    const apply = (changes: readonly Change[]) => store.applyEntry(store.index + 1, { now: start, changes });
+    const Private = { CaKeyPem: 'old', NetworkKeys: keys() };
+    apply([{ op: 'create', kind: 'cluster', object: makeCluster({ Private }) }]);
+    const { changes } = networkKeyRotation.reconcile(store, 'keys', start + rotationPeriodMs, makeId);
+    apply([
+      {
+        op: 'update',
+        kind: 'cluster',
+        object: { ...store.cluster()!, Private: { ...Private, CaKeyPem: 'new' } },
+      },
+    ]);
+    assert.equal(apply(changes).ok, false);
+    assert.equal(store.cluster()!.Private.CaKeyPem, 'new');
   });
 });
