@@ -1,28 +1,34 @@
 /**
- * The adapter for restic, from release 0.14 on. In: a target with its credentials, which restic gets only through its
- * environment. Out: the snapshots of one repository, new snapshots, and restored directories.
+ * The adapter for restic, from release 0.14 on. In: a target with its credentials. Out: the snapshots of one repository,
+ * new snapshots, and restored directories. Only other processes touch the target: a share that hangs would block the few
+ * threads that do all file operations of this process.
  */
 
-import { stat } from 'node:fs/promises';
 import { isS3Target, type Retention } from '../options/backup-options.ts';
 import { ShoalError } from '../runtime/errors.ts';
-import { type ProgramOptions, type ProgramResult, runProgram } from '../runtime/run-program.ts';
-import type { Clock } from '../runtime/runtime.ts';
+import { type ProgramResult, runProgram } from '../runtime/run-program.ts';
 import { withTimeout } from '../runtime/runtime.ts';
-import type { RepositoryAccess } from './backup-secret.ts';
+import { runLocking } from './restic-locks.ts';
+import { type ResticOptions, ResticProgram } from './restic-program.ts';
 import { parseSnapshots, type Snapshot, type SnapshotFacts, tagOf, tagsOf } from './snapshot-tags.ts';
 
-/** restic records a host name and an absolute path. They are the same on all nodes, so that a move starts no new series. */
+/** restic records a host name. It is the same on all nodes, so that a move starts no new series. */
 const hostName = 'shoal';
-const workingDirectory = '/proc/self/cwd';
 const listTimeoutMs = 45_000;
 /** restic 0.18 keeps repeating a failed request, even when the server has refused the keys. */
 const listRetries = 3;
 const partialStatus = 3;
 const missingStatus = 10;
 const outputLength = 4_000;
-/** Without them restic would not find the host's proxy and CA certificates. */
-const inheritedVariable = /^((https?|no)_proxy|ssl_cert_(file|dir)|tmpdir)$/i;
+/** The errors for a file that was removed, or replaced with one of another type, after restic had listed it. */
+const vanished =
+  /(no such file or directory|not a directory|too many levels of symbolic links|changed type, refusing to archive|readlink .*: invalid argument)$/i;
+const unconfinedStatus = 99;
+/**
+ * restic opens files by their paths, so a task could replace a directory with a link to the host's files while restic is
+ * in it. On this mount, which only restic sees, the kernel follows no links. Older kernels ignore the option silently.
+ */
+const withoutLinks = `mount -n --bind -o ro,nosymfollow "./$0" "./$0" && findmnt -no VFS-OPTIONS -M "./$0" | grep -q nosymfollow || exit ${unconfinedStatus}; exec "$@"`;
 
 export const clusterRepository = 'cluster';
 /** The only file in the snapshots of that repository. */
@@ -34,85 +40,87 @@ export function volumeRepository(name: string): string {
   throw new ShoalError('invalid-argument', `${JSON.stringify(name)} is not the name of a volume`);
 }
 
-export interface ResticOptions {
-  readonly access: RepositoryAccess;
-  /** Below the target. */
-  readonly repository: string;
-  readonly clock: Clock;
-  readonly signal?: AbortSignal | undefined;
-  /** Absent: restic uses no cache. */
-  readonly cacheDirectory?: string | undefined;
-}
-
 export class Restic {
   readonly location: string;
-  readonly #options: ResticOptions;
+  readonly #program: ResticProgram;
 
   constructor(options: ResticOptions) {
-    this.#options = options;
-    this.location = `${options.access.target}/${options.repository}`;
+    this.#program = new ResticProgram(options);
+    this.location = this.#program.location;
   }
 
   /** The oldest first; undefined when there is no repository. */
   async snapshots(): Promise<Snapshot[] | undefined> {
-    await this.#requireDirectory();
-    const silence = `${this.location} did not answer within ${listTimeoutMs / 1000} s: check the address and the firewall`;
+    const program = this.#program;
+    const suspect = isS3Target(this.location) ? 'the address and the firewall' : 'the share and its server';
+    const silence = `${this.location} did not answer within ${listTimeoutMs / 1000} s: check ${suspect}`;
     const givenUp = new AbortController();
-    const onErrors = (stderr: string): void => {
-      const reasons = [...stderr.matchAll(/returned error, retrying after \S+ (.*)\n/g)].map(
-        (match) => match[1],
-      );
-      if (reasons.length >= listRetries)
-        givenUp.abort(this.#failureOf({ status: 1, stderr: reasons.join('\n') }));
+    const retries: string[] = [];
+    const onErrorLine = (line: string): void => {
+      if (line.includes('returned error, retrying') && retries.push(line) >= listRetries)
+        givenUp.abort(program.failureOf({ status: 1, stderr: retries.join('\n') }));
     };
-    const result = await withTimeout(this.#options, listTimeoutMs, silence, (late) =>
-      this.#run(['snapshots', '--json', '--no-lock'], {
-        signal: AbortSignal.any([late, givenUp.signal]),
-        onErrors,
-      }),
-    );
+    const result = await withTimeout(program.options, listTimeoutMs, silence, async (late) => {
+      await this.#requireDirectory(late);
+      const signal = AbortSignal.any([late, givenUp.signal]);
+      return program.run(['snapshots', '--json', '--no-lock'], { signal, onErrorLine });
+    });
     if (isMissing(result)) return undefined;
-    return parseSnapshots(this.#outputOf(result));
+    return parseSnapshots(program.outputOf(result));
   }
 
   /** As `snapshots`, but creates a missing repository. */
   async open(): Promise<Snapshot[]> {
     const snapshots = await this.snapshots();
-    if (!snapshots) this.#outputOf(await this.#run(['init']));
+    if (!snapshots) this.#program.outputOf(await this.#program.run(['init']));
     return snapshots ?? [];
   }
 
   /**
    * Saves `entry` of `directory` with its owner and mode, and returns the snapshot's id. `isCopy`: the files' times
-   * don't show whether they have changed. Leaves no snapshot when a file could not be read.
+   * don't show whether they have changed, and no task writes to them. Leaves no snapshot when a file could not be read,
+   * unless a task has removed that file.
    */
   async backup(directory: string, entry: string, facts: SnapshotFacts, isCopy: boolean): Promise<string> {
-    const flags = ['--json', '--host', hostName, '--tag', tagsOf(facts).join(','), '--one-file-system'];
+    const program = this.#program;
+    // With --json, release 0.14 leaves out the reasons of errors.
+    const flags = ['--host', hostName, '--tag', tagsOf(facts).join(','), '--one-file-system'];
     let output = '';
-    const result = await this.#runLocking(['backup', ...flags, ...(isCopy ? ['--force'] : []), entry], {
+    let hasVanished = false;
+    let unread: string | undefined;
+    const result = await runLocking(program, ['backup', ...flags, ...(isCopy ? ['--force'] : []), entry], {
       directory,
-      onOutput: (text) => {
+      wrapper: isCopy ? [] : ['unshare', '--mount', '--propagation=slave', 'sh', '-c', withoutLinks, entry],
+      position: () => output.match(/\d+ files .*, total \d+/g)?.at(-1) ?? '',
+      onOutput(text) {
         output = (output + text).slice(-outputLength);
       },
+      onErrorLine(line) {
+        if (!line.startsWith('error: ')) return;
+        if (!isCopy && vanished.test(line)) hasVanished = true;
+        else unread ??= line;
+      },
     });
-    const id = /"snapshot_id":"([\da-f]+)"/.exec(output)?.[1];
+    if (result.status === unconfinedStatus || result.stderr.startsWith('unshare:')) throw unconfined(result);
+    const id = [...output.matchAll(/^snapshot ([\da-f]+) saved$/gm)].at(-1)?.[1];
     if (result.status === partialStatus && id) {
+      if (hasVanished && !unread) return id;
       const left = await this.forget([id]).then(
         () => '',
         () => `; remove the incomplete snapshot with "restic forget ${id}"`,
       );
-      throw new ShoalError(
-        'failed-precondition',
-        `restic could not read all files: ${this.#reasonOf(result)}${left}`,
-      );
+      // The reason follows the path, which can be very long.
+      const stderr = unread?.replace(/^(.{200}).+(.{200})$/, '$1…$2') ?? result.stderr;
+      const message = `restic could not read all files: ${program.reasonOf({ ...result, stderr })}${left}`;
+      throw new ShoalError('failed-precondition', message);
     }
-    this.#outputOf(result);
+    program.outputOf(result);
     if (!id) throw new ShoalError('internal', `restic reported no snapshot in ${this.location}`);
     return id;
   }
 
   async forget(ids: readonly string[]): Promise<void> {
-    this.#outputOf(await this.#runLocking(['forget', '--quiet', ...ids]));
+    await this.#change(['forget', '--quiet', ...ids]);
   }
 
   /** Removes the snapshots of this cluster, stack and series that no rule keeps, and then the data that only they had. */
@@ -121,82 +129,42 @@ export class Restic {
     if (rules.length === 0) return;
     const tags = [tagOf('cluster', cluster), tagOf('stack', stack), tagOf('series', series)];
     const own = ['--tag', tags.join(','), '--group-by', 'host'];
-    this.#outputOf(await this.#runLocking(['forget', '--quiet', '--prune', ...own, ...rules]));
+    await this.#change(['forget', '--quiet', '--prune', ...own, ...rules]);
   }
 
-  /** Writes a snapshot's entry into `directory`, and reads it again to verify it. */
+  /**
+   * Writes a snapshot's entry into `directory`, and reads it again to verify it. It takes no lock, because the target may
+   * be read-only, full, or locked by the node whose loss calls for the restore. A prune at the same time can only make it fail.
+   */
   async restore(id: string, directory: string): Promise<void> {
-    this.#outputOf(await this.#runLocking(['restore', '--quiet', '--verify', '--target', directory, id]));
+    const args = ['restore', '--no-lock', '--quiet', '--verify', '--target', directory, id];
+    this.#program.outputOf(await this.#program.run(args));
+  }
+
+  async #change(args: readonly string[]): Promise<void> {
+    this.#program.outputOf(await runLocking(this.#program, args));
   }
 
   /** restic would create the directory, and then fill the node's own disk while a share is not mounted. */
-  async #requireDirectory(): Promise<void> {
-    const { target } = this.#options.access;
-    if (isS3Target(target) || (await stat(target).catch(() => undefined))?.isDirectory()) return;
-    const message = `the backup target ${target} is not a directory on this machine: mount or create it`;
+  async #requireDirectory(signal: AbortSignal): Promise<void> {
+    const { access, clock } = this.#program.options;
+    if (isS3Target(access.target)) return;
+    const { status } = await runProgram(['/bin/sh', '-c', 'test -d "$0"', access.target], { clock, signal });
+    if (status === 0) return;
+    const message = `the backup target ${access.target} is not a directory on this machine: mount or create it`;
     throw new ShoalError('failed-precondition', message);
   }
+}
 
-  /** `unlock` removes only stale locks: those of ended processes of this host, and those not renewed for 30 minutes. */
-  async #runLocking(args: string[], options: Partial<ProgramOptions> = {}): Promise<ProgramResult> {
-    const result = await this.#run(args, options);
-    if (result.status === 0 || !/already locked/.test(result.stderr)) return result;
-    await this.#run(['unlock']);
-    return this.#run(args, options);
-  }
-
-  #run(args: string[], options: Partial<ProgramOptions> = {}): Promise<ProgramResult> {
-    const { access, clock, signal, cacheDirectory } = this.#options;
-    const inherited = Object.entries(process.env).filter(([name]) => inheritedVariable.test(name));
-    const environment = {
-      ...(Object.fromEntries(inherited) as Record<string, string>),
-      ...access.environment,
-      RESTIC_REPOSITORY: this.location,
-      RESTIC_PROGRESS_FPS: '0.1',
-      PWD: workingDirectory,
-    };
-    const cache = cacheDirectory ? ['--cache-dir', cacheDirectory, '--cleanup-cache'] : ['--no-cache'];
-    return runProgram(['restic', ...cache, ...args], { clock, signal, environment, ...options });
-  }
-
-  /** Throws when restic has failed. */
-  #outputOf(result: ProgramResult): string {
-    if (result.status === 0) return result.stdout;
-    throw this.#failureOf(result);
-  }
-
-  #failureOf(result: Omit<ProgramResult, 'stdout'>): ShoalError {
-    if (/wrong password/.test(result.stderr)) {
-      const message = `RESTIC_PASSWORD does not open ${this.location}: use the password with which it was created`;
-      return new ShoalError('failed-precondition', message);
-    }
-    const code = /no space left/i.test(result.stderr) ? 'disk-full' : 'failed-precondition';
-    return new ShoalError(code, `restic failed for ${this.location}: ${this.#reasonOf(result)}`);
-  }
-
-  /** restic's last lines. A server may repeat a key in its error. */
-  #reasonOf({ status, stderr }: Omit<ProgramResult, 'stdout'>): string {
-    const lines = stderr.split('\n').map(textOfLine).filter(Boolean);
-    let reason = [...new Set(lines)].slice(-4).join('; ') || `it exited with status ${status}`;
-    for (const [name, value] of Object.entries(this.#options.access.environment)) {
-      if (name !== 'AWS_DEFAULT_REGION') reason = reason.replaceAll(value, `<${name}>`);
-    }
-    return reason.slice(0, 600);
-  }
+function unconfined({ stderr }: ProgramResult): ShoalError {
+  return new ShoalError(
+    'failed-precondition',
+    `the mode live needs a mount that follows no links, which takes root, Linux 5.10 and util-linux 2.37 or newer${stderr && ` (${stderr.split('\n')[0]})`}: upgrade the node, or remove the label shoal.backup.mode`,
+  );
 }
 
 /** Before release 0.17 the status is 1 for every error. */
 function isMissing({ status, stderr }: ProgramResult): boolean {
   const missing = /unable to open config file: .*(no such file or directory|(key|bucket) does not exist)/i;
   return status === missingStatus || (status === 1 && missing.test(stderr));
-}
-
-/** With --json, some lines are JSON. */
-function textOfLine(line: string): string {
-  try {
-    const { message, error, item } = JSON.parse(line);
-    return String(message ?? error?.message ?? item).replaceAll('\n', ' ');
-  } catch {
-    return line.trim();
-  }
 }

@@ -42,9 +42,9 @@ export interface BackupState {
   LastSuccess?: { At: string; Snapshot: string; Bytes: number; PausedMs?: number; Warning?: string };
   /**
    * The next success removes it. Attempts: how often the scheduled run that is due has failed. DueSince: the time of the
-   * first scheduled run that failed.
+   * first scheduled run that failed. LostHost: the node that became unreachable during a backup, and may have left a lock.
    */
-  LastError?: { At: string; Message: string; Attempts: number; DueSince?: string };
+  LastError?: { At: string; Message: string; Attempts: number; DueSince?: string; LostHost?: string };
   /** DueAt: the time of the first scheduled run that has neither succeeded nor been given up. */
   Schedule?: { Text: string; Timezone: string; DueAt: string };
 }

@@ -25,6 +25,8 @@ export interface BackupRequest {
   readonly paused: readonly string[];
   readonly method: BackupMethod;
   readonly retention: Retention;
+  /** The hosts whose locks are removed. Managers of 0.3.0 send none. */
+  readonly lostHosts?: readonly string[];
 }
 
 export interface SavedVolume {

@@ -24,6 +24,8 @@ const seconds: Readonly<Record<string, number>> = {
   'manager/volumes/operations/interruptions': 29,
   'cli/clusters/dropped-streams': 27,
   'proto/backup/restic': 26,
+  'proto/backup/targets': 36,
+  'proto/backup/live-backups': 18,
   'cli/clusters/backup': 22,
   'agent/routes/changes': 22,
   'manager/overload': 21,

@@ -55,9 +55,10 @@ function resticFor(
   access: RepositoryAccess,
   name: string,
   signal: AbortSignal,
+  lostHosts?: readonly string[],
 ): Restic {
   const cacheDirectory = join(dataDir, 'restic-cache');
-  return new Restic({ access, repository: volumeRepository(name), clock, signal, cacheDirectory });
+  return new Restic({ access, repository: volumeRepository(name), clock, signal, cacheDirectory, lostHosts });
 }
 
 class Backups {
@@ -99,7 +100,7 @@ class Backups {
     const sources: Source[] = [];
     for (const volume of request.volumes) {
       const data = await recordedData(this.#context.volumes, volume);
-      const restic = resticFor(this.#context, request.access, volume.name, signal);
+      const restic = resticFor(this.#context, request.access, volume.name, signal, request.lostHosts);
       const earlier = (await restic.open()).filter(({ run }) => run === request.run);
       sources.push({ ...data, restic, stack: volume.stack, series: volume.series, earlier });
     }

@@ -9,7 +9,7 @@ import type { BackupSchedule } from '../../../proto/options/backup-options.ts';
 import { nextRunAt } from '../../../proto/options/cron-schedule.ts';
 import { beganAt, type Present } from '../stored-time.ts';
 
-/** After the first, second and third failure. Together they outlast a stale lock of restic, which takes 30 minutes. */
+/** After the first, second and third failure. Together they outlast any stale lock of restic, which takes 30 minutes. */
 const retryDelaysMs = [60_000, 10 * 60_000, 30 * 60_000];
 /** The maximum difference between the clocks of two leaders without a time being run twice. */
 const maximumClockDifferenceMs = 60_000;
@@ -68,11 +68,13 @@ export function afterFailure(
   Message: string,
   isScheduled: boolean,
   now: number,
+  LostHost = state.LastError?.LostHost,
 ): BackupState {
   const Attempts = (state.LastError?.Attempts ?? 0) + Number(isScheduled);
   const DueSince = state.LastError?.DueSince ?? (isScheduled ? state.Schedule?.DueAt : undefined);
   const At = new Date(now).toISOString();
-  const failed = { ...state, LastError: { At, Message, Attempts, ...(DueSince && { DueSince }) } };
+  const LastError = { At, Message, Attempts, ...(DueSince && { DueSince }), ...(LostHost && { LostHost }) };
+  const failed = { ...state, LastError };
   return Attempts > retryDelaysMs.length ? advanced(failed, now) : failed;
 }
 

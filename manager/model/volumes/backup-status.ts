@@ -1,5 +1,6 @@
 /** The state of all backups, for doctor and the metrics. Pure. */
 import type { BackupStatus } from '../../../proto/api/backups.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
 import type { BackupState, Service } from '../../../proto/objects/objects.ts';
 import { backupSettingsOf } from '../../../proto/options/backup-options.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
@@ -21,6 +22,17 @@ export function backupStatuses(view: View, now: number): BackupStatus[] {
       .list('volume')
       .flatMap(({ Spec, Backup, Operation }) => status(Spec.Name, Backup, Operation?.Kind === 'backup')),
   ];
+}
+
+/**
+ * The hosts whose locks in a repository no longer count. A node ends its restic when it loses the leader, and a
+ * repository has one backup at a time. A lock of any other host may belong to a person or to another cluster.
+ */
+export function lostHosts(view: View, state: BackupState | undefined): string[] {
+  const nodes = view.list('node');
+  const living = new Set(nodes.filter(({ Status }) => Status.State !== 'down').map(nodeName));
+  const interrupted = state?.LastError?.LostHost;
+  return [...nodes.map(nodeName).filter((name) => !living.has(name)), ...(interrupted ? [interrupted] : [])];
 }
 
 /** Why a service's schedule saves nothing, or not all of its volumes, as the end of a sentence. */

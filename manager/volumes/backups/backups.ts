@@ -13,6 +13,7 @@ import type { View } from '../../model/view.ts';
 import { backupCredentials } from '../../model/volumes/backup-credentials.ts';
 import { type BackupOperation, backupServiceOf } from '../../model/volumes/backup-policy.ts';
 import { afterFailure, afterSuccess } from '../../model/volumes/backup-schedule.ts';
+import { lostHosts } from '../../model/volumes/backup-status.ts';
 import { refusalOfSource, sourceOf } from '../../model/volumes/operations.ts';
 import { liveTasksOf, namesPlacedWith } from '../../model/volumes/users.ts';
 import type { OperationRun } from '../operations/operation-run.ts';
@@ -20,16 +21,20 @@ import type { OperationRun } from '../operations/operation-run.ts';
 export async function runBackup(run: OperationRun<BackupOperation>): Promise<void> {
   const { clock } = run.context;
   const { StartedAt, IsScheduled = false } = run.operation;
+  const { NodeID } = run.volumes()[0]!;
   let saved: readonly SavedVolume[];
   try {
-    ({ saved } = await ask(run, run.volumes()[0]!.NodeID, 'backup', () => backupRequest(run)));
+    ({ saved } = await ask(run, NodeID, 'backup', () => backupRequest(run)));
   } catch (thrown) {
     const reason: unknown = run.signal.aborted ? run.signal.reason : thrown;
     if (isShoalError(reason, 'not-leader')) throw reason;
     const error = messageOf(reason);
+    const isLost =
+      isShoalError(reason, 'unavailable') || run.view.get('node', NodeID)?.Status.State === 'down';
+    const lostHost = isLost ? run.nodeName(NodeID) : undefined;
     const change = (volume: Volume) => ({
       ...volume,
-      Backup: afterFailure(volume.Backup, error, IsScheduled, clock.now()),
+      Backup: afterFailure(volume.Backup, error, IsScheduled, clock.now(), lostHost),
     });
     await run.end({ error, change });
     throw reason;
@@ -88,6 +93,7 @@ function backupRequest(run: OperationRun<BackupOperation>): BackupRequest {
     ),
     method: methodOf(view, first, service),
     retention: serviceOption(labelsOf(service), 'backup.keep'),
+    lostHosts: lostHosts(view, first.Backup),
   };
 }
 

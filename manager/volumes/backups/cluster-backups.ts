@@ -25,6 +25,7 @@ import {
   requireClusterKey,
 } from '../../model/volumes/backup-credentials.ts';
 import { afterFailure, afterSuccess, scheduleStep } from '../../model/volumes/backup-schedule.ts';
+import { lostHosts } from '../../model/volumes/backup-status.ts';
 
 const uploadTimeoutMinutes = 30;
 const proposalRetryMs = 5_000;
@@ -139,7 +140,13 @@ async function upload(
   const settings = backupSettings(store);
   const credentials = backupCredentials(store, settings);
   const key = requireClusterKey(credentials, settings.secret);
-  const restic = new Restic({ access: credentials.access, repository: clusterRepository, clock, signal });
+  const restic = new Restic({
+    access: credentials.access,
+    repository: clusterRepository,
+    clock,
+    signal,
+    lostHosts: lostHosts(store, store.cluster()?.Backup),
+  });
   const cluster = store.cluster()?.ID ?? '';
   const earlier = (await restic.open()).find(
     (snapshot) => snapshot.run === run && snapshot.cluster === cluster,

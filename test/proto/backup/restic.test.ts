@@ -112,8 +112,8 @@ for (const [release, folder] of [
     });
 
     it('treats the snapshots of all nodes as one series, and leaves those of other clusters and series alone', async () => {
-      await resticWith().backup(nodeDirectory('h3'), '_data', { ...facts, cluster: 'c2', run: 'r3' }, false);
-      await resticWith().backup(nodeDirectory('h5'), '_data', { ...facts, series: 's2', run: 'r5' }, false);
+      await resticWith().backup(nodeDirectory('h3'), '_data', { ...facts, cluster: 'c2', run: 'r3' }, true);
+      await resticWith().backup(nodeDirectory('h5'), '_data', { ...facts, series: 's2', run: 'r5' }, true);
       await resticWith().applyRetention({ last: 1 }, facts);
       const json = execFileSync('restic', ['--no-cache', 'snapshots', '--json'], { env: plainEnvironment() });
       const left = JSON.parse(json.toString()) as { hostname: string; paths: string[]; tags: string[] }[];
@@ -131,14 +131,16 @@ for (const [release, folder] of [
       );
     });
 
-    it('fails and leaves no snapshot when a file can not be read', async () => {
+    it('fails and leaves no snapshot when a file can not be read', async function () {
+      // A live backup makes a mount.
+      if (process.getuid?.() !== 0) return this.skip();
       const directory = nodeDirectory('h4');
       // Not even root can open a path that is longer than PATH_MAX.
       execFileSync('mkdir', ['-p', `${'d'.repeat(250)}/`.repeat(20)], { cwd: join(directory, '_data') });
       try {
         await assert.rejects(
           resticWith().backup(directory, '_data', { ...facts, run: 'r4' }, false),
-          /could not read all files/,
+          /could not read all files: .*file name too long/,
         );
         assert.deepEqual(
           (await resticWith().open()).map(({ run }) => run),

@@ -1,0 +1,112 @@
+/** Repositories for tests with the real restic, and file systems that are full, read-only or hung. */
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { realClock } from '../../../cli/runtime.ts';
+import { Restic } from '../../../proto/backup/restic.ts';
+import type { ResticOptions } from '../../../proto/backup/restic-program.ts';
+import type { SnapshotFacts } from '../../../proto/backup/snapshot-tags.ts';
+import { condaPrograms, isInstalled } from '../../conda-programs.ts';
+
+export const facts: SnapshotFacts = {
+  cluster: 'c1',
+  stack: '',
+  series: 's1',
+  run: 'r1',
+  mode: 'pause',
+  node: 'h1',
+  bytes: 5,
+  together: [],
+};
+const environment = { RESTIC_PASSWORD: 'correct-horse' };
+
+export class TestRepository {
+  readonly root = fs.mkdtempSync(join(tmpdir(), 'shoal-restic-'));
+  readonly data = join(this.root, '_data');
+  target = join(this.root, 'target');
+  readonly #cleanups: (() => unknown)[] = [];
+
+  constructor() {
+    for (const directory of [this.data, this.target]) fs.mkdirSync(directory);
+  }
+
+  get location(): string {
+    return join(this.target, 'db');
+  }
+
+  /** For restic without the adapter. */
+  get environment(): NodeJS.ProcessEnv {
+    return { ...process.env, ...environment, RESTIC_REPOSITORY: this.location };
+  }
+
+  restic(options: Partial<ResticOptions> = {}): Restic {
+    return new Restic({
+      access: { target: this.target, environment },
+      repository: 'db',
+      clock: realClock,
+      ...options,
+    });
+  }
+
+  /** The directory with the restored data. */
+  async restored(id: string): Promise<string> {
+    const directory = fs.mkdtempSync(join(this.root, 'restored-'));
+    await this.restic().restore(id, directory);
+    return join(directory, '_data');
+  }
+
+  /** Replaces the target with what `script` mounts at $0. The mount has a namespace of its own, so no other test meets it. */
+  async mountTarget(script: string): Promise<void> {
+    const holder = spawn('unshare', ['--mount', 'sh', '-ec', `${script}; echo; read _`, this.target]);
+    this.#cleanups.push(() => holder.kill('SIGKILL'));
+    const [first] = await Promise.race([once(holder.stdout, 'data'), once(holder.stderr, 'data')]);
+    if (String(first).trim()) throw new Error(String(first));
+    this.target = `/proc/${holder.pid}/root${this.target}`;
+  }
+
+  /** Makes the target a file system whose server never answers. */
+  hangTarget(): Promise<void> {
+    return this.mountTarget(
+      'exec 7<>/dev/fuse; mount -i -t fuse -o fd=7,rootmode=40000,user_id=0,group_id=0 hung "$0"',
+    );
+  }
+
+  /** Runs a shell script in the data until the test ends. */
+  keepRunning(script: string): void {
+    const child = spawn('sh', ['-c', script], { cwd: this.data, stdio: 'ignore', detached: true });
+    this.#cleanups.push(() => process.kill(-child.pid!, 'SIGKILL') && once(child, 'exit'));
+  }
+
+  async remove(): Promise<void> {
+    for (const cleanup of this.#cleanups) await cleanup();
+    execFileSync('rm', ['-rf', this.root]);
+  }
+}
+
+/**
+ * Declares the tests for the installed release, which is the oldest supported one on Debian 12, and with `--all` also for
+ * the newest. Each test gets a repository of its own. The mounts need root.
+ */
+export function describeReleases(title: string, declare: (repository: () => TestRepository) => void): void {
+  for (const folder of [undefined, ...(process.env.SHOAL_ALL_TESTS ? [condaPrograms] : [])]) {
+    describe(`${title}, with ${folder ? 'restic 0.18' : 'the installed restic'}`, function () {
+      this.timeout(180_000);
+      const path = process.env.PATH;
+      let repository: TestRepository;
+      before(function () {
+        if (!isInstalled('restic', folder) || process.getuid?.() !== 0) return this.skip();
+        if (folder) process.env.PATH = `${folder}:${path}`;
+      });
+      after(() => {
+        process.env.PATH = path;
+      });
+      beforeEach(() => {
+        repository = new TestRepository();
+      });
+      afterEach(() => repository.remove());
+      declare(() => repository);
+    });
+  }
+}
