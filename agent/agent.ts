@@ -102,6 +102,7 @@ export class Agent {
       endpoints: network.dataPlane,
       routes: network.routes?.stream,
       volumes,
+      clusterImages: this.#clusterImages,
       onEngineEvent: (listener) => this.#engineListeners.push(listener),
     });
     this.#session = new Session({

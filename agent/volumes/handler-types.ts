@@ -8,12 +8,15 @@ import type {
   VolumeResponseOf,
 } from '../../proto/volumes/requests.ts';
 import type { Engine } from '../engine/engine.ts';
+import type { ClusterImages } from '../images/images.ts';
 import type { LocalVolumes } from './local-volumes.ts';
 
 /** The parts of the agent that handlers may use. */
 export interface VolumeContext {
   readonly volumes: LocalVolumes;
   readonly engine: Engine;
+  /** Absent where the engine can't take the images that the cluster keeps. */
+  readonly clusterImages?: Pick<ClusterImages, 'ensure'> | undefined;
   readonly nodeId: () => string;
   readonly identity: () => NodeIdentity;
   /** The daemon's directories: on the disk, and in memory. */

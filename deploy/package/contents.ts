@@ -23,6 +23,7 @@ import { manualPages } from './manual.ts';
 /** Compiled programs and threads that are started by their path, besides the two main programs. */
 const startedByPath = [
   'dist/agent/network/probe/probe-program.js',
+  'dist/agent/volumes/transfer/digest-program.js',
   'dist/cli/shoal-names.js',
   'dist/cli/shoal-pause.js',
   'dist/cli/shoal-relay.js',

@@ -7,7 +7,7 @@ import { clusterNameOf } from '../../proto/images/cluster-images.ts';
 import { blobsOf, type ImageContent, pushAgain } from '../../proto/images/manifest.ts';
 import type { PeerIdentity } from '../../proto/rpc/caller-identity.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
-import { hasTaskWith, imagesFor } from '../model/images/image-use.ts';
+import { imagesFor, needsImage } from '../model/images/image-use.ts';
 import type { LocalBlobs } from './images.ts';
 
 /** `callerOf` returns the node that the connection's certificate names, or throws. */
@@ -36,7 +36,7 @@ export function serveBlobs(local: LocalBlobs, socket: Socket, callerOf: () => Pe
 function imageOfTask(local: LocalBlobs, request: Line, { nodeId }: PeerIdentity): ImageContent {
   const { store } = local.options;
   const image = String(request.image);
-  if (!hasTaskWith(store, nodeId, image))
+  if (!needsImage(store, nodeId, image))
     throw new ShoalError('permission-denied', `node ${nodeId} has no task with this image`);
   const [{ Config, Layers } = lost(image, 'the cluster no longer keeps')] = imagesFor(store, image);
   return { Config, Layers };

@@ -20,6 +20,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `images`: pulls the images that the cluster keeps
  * - `cleanup-plans`: says what a cleanup policy would remove
  * - `routes`: serves routes with HAProxy
+ * - `verified-copies`: computes the digests by which a move compares a volume with its copy
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -32,6 +33,7 @@ export const agentCapabilities = [
   'images',
   'cleanup-plans',
   'routes',
+  'verified-copies',
 ] as const;
 export type AgentCapability = (typeof agentCapabilities)[number];
 

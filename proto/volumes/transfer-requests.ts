@@ -36,6 +36,21 @@ export interface StagingNeeds {
   readonly remap?: string | undefined;
 }
 
+interface CopyPass {
+  readonly channel: TransferChannel;
+  readonly isFinal: boolean;
+  /** The leader compares the digests after the final pass. Leaders of 0.3.0 don't, and their passes are refused. */
+  readonly isCompared?: true;
+}
+
+/** Two directories have the same data when both parts are equal. */
+export interface DirectoryDigest {
+  /** Of the names, types, owners, modes and contents of all files. */
+  readonly content: string;
+  /** Of which names are hard links to the same file. */
+  readonly links: string;
+}
+
 type Nothing = Record<string, never>;
 
 export interface TransferRequests {
@@ -57,6 +72,8 @@ export interface TransferRequests {
   'pull-image': {
     request: { readonly image: string; readonly registryAuth?: string | undefined };
     response: Nothing;
+    /** Why no manager can send an image that the cluster keeps. */
+    progress: { readonly waitsFor: string };
   };
   /** Creates the volume `staging`, which is to replace the data of `name`. */
   'create-staging': {
@@ -65,31 +82,25 @@ export interface TransferRequests {
   };
   /** One pass of rsync. The final one fails when a container writes to the volume. */
   'send-copy': {
-    request: SourceVolume & { readonly channel: TransferChannel; readonly isFinal: boolean };
+    request: SourceVolume & CopyPass;
     response: Nothing;
   };
-  /** The other end of send-copy. The final pass compares the content of all files. */
+  /** The other end of send-copy. */
   'receive-copy': {
-    request: {
+    request: CopyPass & {
       readonly staging: string;
-      readonly channel: TransferChannel;
-      readonly isFinal: boolean;
-      /** Files with several names are removed first, and so copied again. */
-      readonly dropsHardLinks?: boolean;
+      /** The part of the digests that differed. The pass then compares the content of all files. */
+      readonly repair?: keyof DirectoryDigest | undefined;
     };
     response: {
-      /** As count-hard-links; absent when the links are known to be those of the source. */
-      readonly hardLinks?: number;
       /** rsync's message when the connection ended before the pass was complete. */
       readonly interruption?: string;
     };
     progress: { readonly bytes: number };
   };
-  /** The number of names that files have beyond their first. */
-  'count-hard-links': {
-    request: SourceVolume;
-    response: { readonly hardLinks: number };
-  };
+  /** Reads all of the volume. It fails when a container writes to the volume. */
+  'digest-source': { request: SourceVolume; response: DirectoryDigest };
+  'digest-staging': { request: { readonly staging: string }; response: DirectoryDigest };
   /** Sends a tar archive. Unless `isLive`, it fails when a container writes to the volume. */
   'send-archive': {
     request: SourceVolume & { readonly channel: TransferChannel; readonly isLive: boolean };

@@ -73,18 +73,22 @@ function notInstalled(name: string): ShoalError {
 
 const packageOf: Readonly<Record<string, string>> = { sync: 'coreutils', find: 'findutils' };
 
-/** Runs a program to its end and passes its output to `onOutput`. Throws unless it succeeds. */
+/** Runs a program to its end, and throws unless it succeeds. An error has `description` in place of its name. */
 export async function runProgram(
   name: string,
   args: readonly string[],
   signal: AbortSignal,
-  onOutput: (text: string) => void = () => {},
-): Promise<void> {
+  description = name,
+): Promise<string> {
   const { input, output, exited } = startProgram(name, args, signal);
   input.end();
-  output.setEncoding('utf8').on('data', onOutput);
+  let text = '';
+  output.setEncoding('utf8').on('data', (more: string) => {
+    text += more;
+  });
   const exit = await exited;
-  if (exit.code !== 0) throw failureOf(name, exit);
+  if (exit.code !== 0) throw failureOf(description, exit);
+  return text;
 }
 
 export function isDiskFull({ errors }: Exit): boolean {
@@ -98,6 +102,6 @@ export function failureOf(name: string, exit: Exit): ShoalError {
 }
 
 /** Writes everything that was changed in the directory's file system to the disk. */
-export function flushFileSystem(directory: string, signal: AbortSignal): Promise<void> {
-  return runProgram('sync', ['-f', directory], signal);
+export async function flushFileSystem(directory: string, signal: AbortSignal): Promise<void> {
+  await runProgram('sync', ['-f', directory], signal);
 }

@@ -21,10 +21,7 @@ const partialCode = 23;
 const vanishedCode = 24;
 
 export async function requireRsync(signal: AbortSignal): Promise<void> {
-  let text = '';
-  await runProgram('rsync', ['--version'], signal, (more) => {
-    text += more;
-  });
+  const text = await runProgram('rsync', ['--version'], signal);
   const [version = '', major, minor] = /(\d+)\.(\d+)\.\d+/.exec(text) ?? [];
   if (Number(major) * 100 + Number(minor) >= 302) return;
   throw new ShoalError(
@@ -77,9 +74,14 @@ function daemonConfig(directory: string): string {
 }
 
 export interface ReceiveOptions {
-  /** Compares the content of all files, because writes through mmap may change no time, and tolerates no error. */
+  /** It tolerates no error. */
   readonly isFinal: boolean;
-  /** Writes only the changed parts of files. Wrong for files whose hard links the source no longer has. */
+  /** Compares the content of files instead of their sizes and times, which writes through mmap may not change. */
+  readonly comparesContent: boolean;
+  /**
+   * Writes only the changed parts of files, and makes no new holes. Wrong for files whose hard links the source no
+   * longer has.
+   */
   readonly isInPlace: boolean;
   readonly clock: Clock;
   readonly signal: AbortSignal;
@@ -90,13 +92,14 @@ export interface ReceiveOptions {
  * connection ended too early.
  */
 export async function receiveDirectory(directory: string, connection: Duplex, options: ReceiveOptions) {
-  const { isFinal, isInPlace, clock, signal } = options;
+  const { isFinal, comparesContent, isInPlace, clock, signal } = options;
   const args = [
-    ...['--archive', '--hard-links', '--acls', '--xattrs', '--sparse', '--numeric-ids', '--delete'],
+    ...['--archive', '--hard-links', '--acls', '--xattrs', '--numeric-ids', '--delete'],
     // Compares times in nanoseconds.
     '--modify-window=-1',
-    ...(isFinal ? ['--checksum'] : []),
-    ...(isInPlace ? ['--inplace'] : []),
+    ...(comparesContent ? ['--checksum'] : []),
+    // With both options, rsync before 3.3.0 keeps old bytes where a file now ends with zeros, and reports success.
+    isInPlace ? '--inplace' : '--sparse',
     ...['--blocking-io', `--rsh=${remoteShell}`, 'source::volume/', `${directory}/`],
   ];
   const { input, output, extra, exited } = startProgram('rsync', args, signal);
@@ -125,26 +128,11 @@ function whenClosed(connection: Duplex, action: () => void): void {
 
 const linkedFiles = ['!', '-type', 'd', '-links', '+1'];
 
-/** The number of names that the files in a directory have there beyond their first. */
-export async function countHardLinks(directory: string, signal: AbortSignal): Promise<number> {
-  // The inodes are sorted outside of this process, because there may be millions.
-  const script = `find "$@" -printf '%i\\n' | sort | uniq -c | awk '{ n += $1 - 1 } END { print n + 0 }'`;
-  let text = '';
-  const { input, output, exited } = startProgram(
-    'sh',
-    ['-c', script, 'sh', directory, ...linkedFiles],
-    signal,
-  );
-  input.end();
-  output.on('data', (more: Buffer) => {
-    text += more;
-  });
-  const exit = await exited;
-  if (exit.code !== 0 || exit.errors !== '') throw failureOf('find', exit);
-  return Number(text);
+export async function hasHardLinks(directory: string, signal: AbortSignal): Promise<boolean> {
+  return (await runProgram('find', [directory, ...linkedFiles, '-print', '-quit'], signal)) !== '';
 }
 
-/** Leaves one name of each file. */
-export function dropHardLinks(directory: string, signal: AbortSignal): Promise<void> {
-  return runProgram('find', [directory, ...linkedFiles, '-delete'], signal);
+/** Removes files with several names, so that the next pass copies them again. */
+export async function dropHardLinks(directory: string, signal: AbortSignal): Promise<void> {
+  await runProgram('find', [directory, ...linkedFiles, '-delete'], signal);
 }

@@ -21,10 +21,7 @@ const changedCode = 1;
 const remappedIds = 65_536;
 
 export async function requireTar(signal: AbortSignal): Promise<void> {
-  let text = '';
-  await runProgram('tar', ['--version'], signal, (more) => {
-    text += more;
-  });
+  const text = await runProgram('tar', ['--version'], signal);
   if (text.includes('GNU tar')) return;
   throw new ShoalError('failed-precondition', 'its tar is not GNU tar: install the package tar there');
 }
@@ -80,14 +77,10 @@ function interrupted(): ShoalError {
 export async function requireRemappedOwners(directory: string, { uid }: FileOwner, signal: AbortSignal) {
   const last = uid + remappedIds - 1;
   const outside = ['(', '-uid', `-${uid}`, '-o', '-uid', `+${last}`, ')'];
-  let found = '';
-  await runProgram(
+  const found = await runProgram(
     'find',
     [directory, ...outside, '-printf', './%P belongs to user %U', '-quit'],
     signal,
-    (text) => {
-      found += text;
-    },
   );
   if (found === '') return;
   throw new ShoalError(

@@ -7,11 +7,13 @@
 import { statfs } from 'node:fs/promises';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
+import { clusterDigestOf } from '../../../proto/images/cluster-images.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Timer } from '../../../proto/runtime/runtime.ts';
 import { oldCopyLabel, stagingLabel } from '../../../proto/volumes/copy-names.ts';
 import { openTransfer } from '../../../proto/volumes/transfer-connection.ts';
 import type {
+  DirectoryDigest,
   SourceVolume,
   TransferChannel,
   TransferRequests,
@@ -20,9 +22,10 @@ import { taskIdLabel } from '../../engine/container-spec.ts';
 import type { EngineVolume } from '../../engine/engine-volumes.ts';
 import type { VolumeContext, VolumeHandlers } from '../handler-types.ts';
 import { takingTurns } from '../turns.ts';
-import { activate, directoryOf, hasMarker, isEmpty, retire } from './data-swap.ts';
+import { activate, directoryOf, hasMarker, retire } from './data-swap.ts';
+import { digestOf } from './digest.ts';
 import { flushFileSystem } from './programs.ts';
-import { countHardLinks, dropHardLinks, receiveDirectory, requireRsync, sendDirectory } from './rsync.ts';
+import { dropHardLinks, hasHardLinks, receiveDirectory, requireRsync, sendDirectory } from './rsync.ts';
 import { receiveArchive, requireRemappedOwners, requireTar, sendArchive } from './tar.ts';
 
 const progressIntervalMs = 500;
@@ -40,7 +43,7 @@ interface Call {
 }
 
 export function transferHandlers(context: VolumeContext): VolumeHandlers<Kind> {
-  const { volumes, engine } = context;
+  const { volumes, engine, clusterImages } = context;
   const transfers = new Transfers(context);
   const inTurn = takingTurns();
   const done = (work: Promise<unknown>) => work.then(() => ({}));
@@ -56,14 +59,19 @@ export function transferHandlers(context: VolumeContext): VolumeHandlers<Kind> {
         })),
       };
     },
-    'pull-image': ({ image, registryAuth }, { signal }) => done(engine.pull(image, registryAuth, signal)),
+    'pull-image': ({ image, registryAuth }, { signal, progress }) =>
+      done(
+        clusterImages && clusterDigestOf(image)
+          ? clusterImages.ensure(image, signal, (waitsFor) => progress({ waitsFor }))
+          : engine.pull(image, registryAuth, signal),
+      ),
     'create-staging': (request, { signal }) =>
       done(inTurn(request.staging, () => transfers.createStaging(request, signal))),
     'send-copy': (request, call) => done(transfers.sendCopy(request, { signal: call.signal })),
     'receive-copy': (request, call) => inTurn(request.staging, () => transfers.receiveCopy(request, call)),
-    'count-hard-links': async (source, { signal }) => ({
-      hardLinks: await countHardLinks(directoryOf(await transfers.source(source)), signal),
-    }),
+    'digest-source': (source, { signal }) => transfers.digestSource(source, signal),
+    'digest-staging': ({ staging }, { signal }) =>
+      inTurn(staging, async () => digestOf(await transfers.stagingDirectory(staging), signal)),
     'send-archive': (request, call) => done(transfers.sendArchive(request, call)),
     'receive-archive': (request, call) =>
       done(inTurn(request.staging, () => transfers.receiveArchive(request, call))),
@@ -82,9 +90,18 @@ export function transferHandlers(context: VolumeContext): VolumeHandlers<Kind> {
   };
 }
 
+/** A leader of 0.3.0 would change the owner without comparing the copy with its source. */
+function requireComparison({ isCompared }: { readonly isCompared?: true }): void {
+  if (isCompared) return;
+  throw new ShoalError(
+    'failed-precondition',
+    "the leader runs Shoal 0.3.0, which can't verify a moved volume: upgrade the managers to 0.4.0 or newer (docs/upgrade.md)",
+  );
+}
+
 class Transfers {
   readonly #context: VolumeContext;
-  /** The staging volumes in which the last pass of rsync has left no hard link. */
+  /** The staging volumes in which the last pass of rsync was complete and has left no hard link. */
   readonly #withoutLinks = new Set<string>();
 
   constructor(context: VolumeContext) {
@@ -136,6 +153,7 @@ class Transfers {
   }
 
   async sendCopy({ channel, isFinal, ...source }: Request<'send-copy'>, call: Call): Promise<void> {
+    requireComparison(source);
     const directory = directoryOf(await this.source(source));
     if (isFinal) await this.#requireNoWriter(source.name);
     // After a flush, the next write through mmap changes the file's time, so a later pass finds it.
@@ -152,26 +170,31 @@ class Transfers {
     request: Request<'receive-copy'>,
     call: Call,
   ): Promise<TransferRequests['receive-copy']['response']> {
-    const { staging, channel, isFinal, dropsHardLinks = false } = request;
+    const { staging, channel, isFinal, repair } = request;
+    requireComparison(request);
     const directory = await this.stagingDirectory(staging);
-    if (dropsHardLinks) await dropHardLinks(directory, call.signal);
-    const hadNoLinks = this.#withoutLinks.delete(staging) || dropsHardLinks || (await isEmpty(directory));
+    if (repair === 'links') await dropHardLinks(directory, call.signal);
+    const isInPlace = this.#withoutLinks.delete(staging) && !repair;
     const interruption = await this.#connected(channel, call, (connection, signal) =>
       this.#whileFlushing(directory, signal, () =>
         receiveDirectory(directory, connection, {
           isFinal,
-          isInPlace: hadNoLinks,
+          comparesContent: repair !== undefined,
+          isInPlace,
           clock: this.#context.clock,
           signal,
         }),
       ),
     );
     if (interruption !== undefined) return { interruption };
-    if (isFinal && hadNoLinks) return {};
-    const hardLinks = await countHardLinks(directory, call.signal);
-    if (hardLinks > 0) return { hardLinks };
-    if (!isFinal) this.#withoutLinks.add(staging);
+    if (!isFinal && !(await hasHardLinks(directory, call.signal))) this.#withoutLinks.add(staging);
     return {};
+  }
+
+  async digestSource(source: SourceVolume, signal: AbortSignal): Promise<DirectoryDigest> {
+    const digest = await digestOf(directoryOf(await this.source(source)), signal);
+    await this.#requireNoWriter(source.name);
+    return digest;
   }
 
   async sendArchive({ channel, isLive, ...source }: Request<'send-archive'>, call: Call): Promise<void> {

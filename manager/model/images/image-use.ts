@@ -10,8 +10,10 @@ import {
 import { pushAgain } from '../../../proto/images/manifest.ts';
 import type { Image, ServiceRevision, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import type { MoveOperation } from '../../../proto/volumes/operations.ts';
 import { stackByLabel } from '../kinds/kind.ts';
 import type { View } from '../view.ts';
+import { boundUsersOf } from '../volumes/users.ts';
 
 export function referenceOf({ Spec, Digest }: Image): string {
   return clusterReference(Spec.Name, Digest);
@@ -46,10 +48,15 @@ export function usersOfImage(view: View, image: Image): { Services: string[]; Hi
   return { Services, History: namesOf(revisions).filter((name) => !Services.includes(name)) };
 }
 
-/** Whether one of a node's tasks has the image. */
-export function hasTaskWith(view: View, nodeId: string, image: string): boolean {
+/** Whether one of a node's tasks has the image, or a volume of a service with the image is being moved to the node. */
+export function needsImage(view: View, nodeId: string, image: string): boolean {
   const revisions = view.find('revision', 'image', storedReferenceOf(image) ?? '').map(({ ID }) => ID);
-  return view.find('task', 'node', nodeId).some(({ RevisionID }) => revisions.includes(RevisionID));
+  if (view.find('task', 'node', nodeId).some(({ RevisionID }) => revisions.includes(RevisionID))) return true;
+  return view
+    .find('volume', 'operation', 'move')
+    .filter(({ Operation }) => (Operation as MoveOperation).Target === nodeId)
+    .flatMap(({ Spec }) => boundUsersOf(view, Spec.Name))
+    .some(({ service }) => service.Spec.TaskTemplate.ContainerSpec.Image === image);
 }
 
 /** Throws when a spec has the cluster's host in its image, but names none that the cluster keeps. */

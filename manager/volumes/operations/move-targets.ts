@@ -2,6 +2,7 @@
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Task, Volume } from '../../../proto/objects/objects.ts';
+import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import type { View } from '../../model/view.ts';
 import { hasData, refusalOfHost, refusalOfOverwrite } from '../../model/volumes/operations.ts';
 import { boundUsersOf, liveTasksOf } from '../../model/volumes/users.ts';
@@ -24,7 +25,7 @@ export function moveTargets(view: View, volumes: readonly Volume[], isForced: bo
     volumes
       .filter(hasData)
       .map((volume) => refusalOfHost(node) ?? refusalOfOverwrite(volume, node, isForced))
-      .find(Boolean);
+      .find(Boolean) ?? refusalOfVerification(view, volumes, node.ID);
   return [...table.nodes.values()]
     .filter(({ id }) => id !== volumes[0]?.NodeID)
     .sort((a, b) => load(a) - load(b))
@@ -32,6 +33,22 @@ export function moveTargets(view: View, volumes: readonly Volume[], isForced: bo
       node: entry.node,
       refusal: refusalOfEntry(entry, filters) ?? refusalOfData(entry.node),
     }));
+}
+
+/** Agents of 0.3.0 can't compare a copy with its source, and with rsync before 3.3.0 they write wrong data. */
+export function refusalOfVerification(
+  view: View,
+  volumes: readonly Volume[],
+  target: NodeId,
+): string | undefined {
+  const source = volumes.find(hasData)?.NodeID;
+  const older = (source ? [source, target] : [])
+    .map((id) => view.get('node', id))
+    .find((node) => node && !hasCapability(node.Description.Engine.Labels, 'verified-copies'));
+  return (
+    older &&
+    `shoald on node ${nodeName(older)} can't verify the copy: upgrade it to Shoal 0.4.0 or newer (docs/upgrade.md)`
+  );
 }
 
 /**

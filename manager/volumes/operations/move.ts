@@ -1,13 +1,17 @@
-/** Moves volumes to another node with rsync: passes while their tasks run, and a last one that compares all content. */
+/** Moves volumes to another node with rsync: passes while their tasks run, a last one after they have stopped, and a comparison of all data. */
 import { newId } from '../../../proto/objects/ids.ts';
 import type { Volume } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { within } from '../../../proto/runtime/runtime.ts';
 import type { MoveOperation } from '../../../proto/volumes/operations.ts';
-import type { StagingNeeds, TransferChannel } from '../../../proto/volumes/transfer-requests.ts';
+import type {
+  DirectoryDigest,
+  StagingNeeds,
+  TransferChannel,
+} from '../../../proto/volumes/transfer-requests.ts';
 import { sourceOf, volumesMovedWith } from '../../model/volumes/operations.ts';
 import { boundUsersOf } from '../../model/volumes/users.ts';
-import { refusalOfPlacement } from './move-targets.ts';
+import { refusalOfPlacement, refusalOfVerification } from './move-targets.ts';
 import type { OperationRun } from './operation-run.ts';
 import { replaceData, requireNoOtherContainer } from './replace-data.ts';
 
@@ -20,7 +24,7 @@ type Run = OperationRun<MoveOperation>;
 
 interface Pass {
   readonly isFinal: boolean;
-  readonly dropsHardLinks?: boolean;
+  readonly repair?: keyof DirectoryDigest | undefined;
   readonly text: string;
   readonly totalBytes?: number | undefined;
 }
@@ -43,7 +47,8 @@ function check(run: Run): void {
   const added = volumesMovedWith(view, volumes[0]!).find(({ Operation }) => Operation?.ID !== run.id);
   const refusal = added
     ? `a service now also mounts volume ${added.Spec.Name}, which is not part of this move: start the move again`
-    : refusalOfPlacement(view, volumes, operation.Target);
+    : (refusalOfVerification(view, volumes, operation.Target) ??
+      refusalOfPlacement(view, volumes, operation.Target));
   if (refusal) throw new ShoalError('failed-precondition', refusal);
 }
 
@@ -55,8 +60,14 @@ async function prepare(run: Run, volume: Volume, sizes: Map<string, number>): Pr
   for (const { service } of boundUsersOf(run.view, volume.Spec.Name)) {
     if (service.Spec.Mode.Replicated?.Replicas === 0) continue;
     const { Image, PullOptions } = service.Spec.TaskTemplate.ContainerSpec;
-    run.report({ Text: `pulling the image of ${service.Spec.Name}` });
-    await run.request(Target, 'pull-image', { image: Image, registryAuth: PullOptions?.RegistryAuth });
+    const Text = `pulling the image of ${service.Spec.Name}`;
+    run.report({ Text });
+    await run.request(
+      Target,
+      'pull-image',
+      { image: Image, registryAuth: PullOptions?.RegistryAuth },
+      { onProgress: ({ waitsFor }) => run.report({ Text: `${Text}: ${waitsFor}` }) },
+    );
   }
   return { labels, freeBytes: diskBytes, program: 'rsync', remap };
 }
@@ -80,19 +91,35 @@ async function copyWhileRunning(
 }
 
 async function copyRest(run: Run, volume: Volume, staging: string): Promise<void> {
-  const pass = { isFinal: true, text: `copying the rest of ${volume.Spec.Name} and verifying` };
-  const staged = await copy(run, volume, staging, pass);
-  if (staged.hardLinks === undefined) return;
-  // rsync adds the source's hard links, but keeps those that the source has lost since an earlier pass.
-  const { hardLinks } = await run.request(run.operation.Source, 'count-hard-links', sourceOf(volume));
-  if (hardLinks !== staged.hardLinks) await copy(run, volume, staging, { ...pass, dropsHardLinks: true });
+  const { Name } = volume.Spec;
+  await copy(run, volume, staging, { isFinal: true, text: `copying the rest of ${Name}` });
+  const repair = await differenceOf(run, volume, staging);
+  if (!repair) return;
+  // A pass skips files whose size and time are unchanged, and keeps hard links that the source has lost.
+  await copy(run, volume, staging, { isFinal: true, repair, text: `correcting the copy of ${Name}` });
+  if (!(await differenceOf(run, volume, staging))) return;
+  const [source, target] = [run.operation.Source, run.operation.Target].map((id) => run.nodeName(id));
+  throw new ShoalError(
+    'failed-precondition',
+    `the copy of volume ${Name} on node ${target} differs from the data on node ${source}, although rsync reported success twice. Stop any program on ${source} that writes to the volume, check the disks and rsync of both nodes, and try again`,
+  );
+}
+
+/** Both nodes read all of their data, because rsync has reported success for wrong copies. */
+async function differenceOf(run: Run, volume: Volume, staging: string): Promise<Pass['repair']> {
+  run.report({ Text: `verifying ${volume.Spec.Name}` });
+  const [source, staged] = await Promise.all([
+    run.request(run.operation.Source, 'digest-source', sourceOf(volume)),
+    run.request(run.operation.Target, 'digest-staging', { staging }),
+  ]);
+  return (['links', 'content'] as const).find((part) => source[part] !== staged[part]);
 }
 
 /** One pass of rsync, which is repeated when it is interrupted. */
-function copy(run: Run, volume: Volume, staging: string, { text, totalBytes, ...pass }: Pass) {
+function copy(run: Run, volume: Volume, staging: string, { text, totalBytes, isFinal, repair }: Pass) {
   const { Source, Target } = run.operation;
   return run.retrying(async () => {
-    const channel = newChannel(run);
+    const pass = { channel: newChannel(run), isFinal, isCompared: true } as const;
     const ended = new AbortController();
     const { signal } = ended;
     const onProgress = ({ bytes }: { bytes: number }) =>
@@ -100,14 +127,13 @@ function copy(run: Run, volume: Volume, staging: string, { text, totalBytes, ...
     const received = run.requestOnce(
       Target,
       'receive-copy',
-      { staging, channel, ...pass },
+      { ...pass, staging, repair },
       { signal, onProgress },
     );
-    const source = { ...sourceOf(volume), channel, isFinal: pass.isFinal };
-    const sent = run.requestOnce(Source, 'send-copy', source, { signal });
+    const sent = run.requestOnce(Source, 'send-copy', { ...pass, ...sourceOf(volume) }, { signal });
     try {
       const result = await Promise.race([received, sent.then(() => received)]);
-      if (result.interruption === undefined) return await sent.then(() => result);
+      if (result.interruption === undefined) return void (await sent);
       // The source may know why, unless it is cut off from the relay.
       await within(run.context.clock, sourceWaitMs, sent);
       throw new ShoalError(

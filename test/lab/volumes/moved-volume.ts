@@ -1,4 +1,4 @@
-/** A service that writes numbered lines with its host name to a volume, on lab hosts whose rsync can be held up at each step of a move. */
+/** A service that writes numbered lines with its host name to a volume, on lab hosts whose rsync 3.2.7 can be held up at each step of a move. */
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -8,6 +8,7 @@ import type { MoveOperation } from '../../../proto/volumes/operations.ts';
 import { clientOf, formCluster } from '../cluster.ts';
 import { type Lab, type LabHost, type ShoaldOptions, waitClosely, waitFor } from '../lab.ts';
 import { create } from '../requests.ts';
+import { oldestRsyncFolder } from './rsync-versions.ts';
 
 /** It stops only while there is no file `hold`, and its last line is written after the signal. */
 const writer = `
@@ -29,14 +30,16 @@ export class MovedVolume {
   }
 
   get daemonOptions(): ShoaldOptions {
-    return { environment: [`PATH=${this.#gates}:${process.env.PATH}:/usr/sbin:/sbin`] };
+    return { environment: [`PATH=${this.#gates}:${oldestRsyncFolder}:${process.env.PATH}:/usr/sbin:/sbin`] };
   }
 
   /** Starts the cluster, and the service `db` with the volumes `data` and `extra` on `host`. */
   async start(managers: number, host: LabHost): Promise<void> {
     mkdirSync(this.#gates);
     const wrapper = `#!/bin/sh
-      case "$*" in *--version*) step=prepare;; *--checksum*) step=verify;; *--archive*) step=copy;; *) step=none;; esac
+      for last; do :; done
+      case "$*" in *--version*) step=prepare;; *--archive*) step=copy;; *) step=none;; esac
+      [ $step = copy ] && [ -n "$(ls -A "$last")" ] && step=verify
       while [ -e ${this.#gates}/$step ]; do : > ${this.#gates}/reached; sleep 0.05; done
       PATH=\${PATH#*${this.#gates}:} exec rsync "$@"`;
     writeFileSync(join(this.#gates, 'rsync'), wrapper, { mode: 0o755 });

@@ -9,7 +9,7 @@ import { NodeTable } from '../../../manager/scheduler/node-table.ts';
 import { schedule } from '../../../manager/scheduler/scheduler.ts';
 import type { NewId, NodeId, VolumeId } from '../../../proto/objects/ids.ts';
 import type { Mount, ServiceSpec, Task, Volume, VolumeCopy } from '../../../proto/objects/objects.ts';
-import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
+import { agentCapabilities, capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { makeNode, makeSpec } from '../orchestrator/world/objects.ts';
 import { World } from '../orchestrator/world/world.ts';
 
@@ -21,7 +21,7 @@ export class VolumeWorld extends World {
   #busy = 0;
 
   constructor(featureVersion = latestFeatureVersion) {
-    const Description = { Engine: { Labels: { [capabilitiesLabel]: 'volumes' } } };
+    const Description = { Engine: { Labels: { [capabilitiesLabel]: agentCapabilities.join(',') } } };
     super(['n1', 'n2', 'n3'].map((id) => makeNode(id, { Description })));
     this.setFeatureVersion(featureVersion);
   }

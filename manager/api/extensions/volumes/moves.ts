@@ -136,7 +136,7 @@ function chooseTarget(
   const candidates = targets.filter(({ node }) => !wanted || node.ID === wanted.ID);
   const suitable = candidates.find(({ refusal }) => refusal === undefined);
   if (suitable) return suitable.node;
-  const reasons = candidates.slice(0, shownRefusals).map(({ refusal }) => refusal);
+  const reasons = [...new Set(candidates.map(({ refusal }) => refusal))].slice(0, shownRefusals);
   throw new ShoalError(
     'failed-precondition',
     `volume ${Spec.Name} can't be moved: ${reasons.join('; ') || 'the cluster has no other node'}`,

@@ -4,7 +4,7 @@ import { volumeNamed } from '../../../../../manager/model/volumes/claims.ts';
 import { newVolume } from '../../../../../manager/model/volumes/records.ts';
 import { type NodeId, newId } from '../../../../../proto/objects/ids.ts';
 import type { ClusterNode, Volume, VolumeCopy } from '../../../../../proto/objects/objects.ts';
-import { capabilitiesLabel } from '../../../../../proto/options/agent-capabilities.ts';
+import { agentCapabilities, capabilitiesLabel } from '../../../../../proto/options/agent-capabilities.ts';
 import { ShoalError } from '../../../../../proto/runtime/errors.ts';
 import { succeeds } from '../../access/two-stacks.ts';
 import { type Answer, type TestApi, type TestHost, testNode, testTask } from '../../host.ts';
@@ -32,7 +32,7 @@ export class TestVolumes {
     this.host = api.host;
     for (const name of ['h1', 'h2', 'h3']) {
       const object = testNode(newId(this.host.random), name, 'worker');
-      object.Description.Engine.Labels[capabilitiesLabel] = 'volumes';
+      object.Description.Engine.Labels[capabilitiesLabel] = agentCapabilities.join(',');
       this.host.apply([{ op: 'create', kind: 'node', object }]);
     }
     this.answerMeasure(() => undefined);
