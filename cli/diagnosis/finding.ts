@@ -1,13 +1,16 @@
 /** What `shoal doctor` reports: the cluster's problems, and what it finds by testing the hosts. */
 
-import { objectText, type Problem, type ProblemKind } from '../../proto/api/problems.ts';
+import { objectText, type Problem, type ProblemKind, type Remedy } from '../../proto/api/problems.ts';
+import { adviceOf, remedyLine } from '../../proto/problems/remedies.ts';
 import { spanOf } from '../../proto/problems/shared-rules.ts';
 
 export interface Finding {
   /** A node's name, `service NAME`, `volume NAME`, `user NAME`, or `cluster`. */
   readonly where: string;
   readonly what: string;
-  /** Commands or sentences, one a line. */
+  /** The best remedy comes first. */
+  readonly advice: readonly Remedy[];
+  /** The same remedies as text, one a line. */
   readonly remedy: string;
   readonly kind?: ProblemKind;
   /** Tests of hosts don't know when a fault began. */
@@ -17,12 +20,16 @@ export interface Finding {
   readonly fix?: NonNullable<Problem['Fix']>;
 }
 
+export function remedies(...advice: readonly Remedy[]): Pick<Finding, 'advice' | 'remedy'> {
+  return { advice, remedy: advice.map((one) => remedyLine(one)).join('\n') };
+}
+
 export function findingOf(problem: Problem): Finding {
-  const { Cause, Remedies, Kind, Since, IsPlanned, Fix } = problem;
+  const { Cause, Kind, Since, IsPlanned, Fix } = problem;
   return {
     where: objectText(problem.Object),
     what: Cause,
-    remedy: Remedies.join('\n'),
+    ...remedies(...adviceOf(problem)),
     kind: Kind,
     since: Since,
     ...(IsPlanned && { planned: true }),
@@ -30,16 +37,11 @@ export function findingOf(problem: Problem): Finding {
   };
 }
 
-export function findingText({ where, what, remedy, since }: Finding, nowMs: number): string {
+export function findingText({ where, what, advice, since }: Finding, nowMs: number): string {
   const lastedMs = since === undefined ? 0 : nowMs - Date.parse(since);
   const lasted =
     lastedMs >= 1_000 ? [`for ${spanOf(lastedMs)}, since ${since!.replace(/\.\d+Z$/, 'Z')}`] : [];
-  return [
-    `${where}: ${what}`,
-    ...remedy
-      .split('\n')
-      .filter(Boolean)
-      .map((line) => `→ ${line}`),
-    ...lasted,
-  ].join('\n    ');
+  return [`${where}: ${what}`, ...advice.map((one) => `→ ${remedyLine(one, nowMs)}`), ...lasted].join(
+    '\n    ',
+  );
 }

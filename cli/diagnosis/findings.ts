@@ -6,7 +6,7 @@ import type { HostChecks } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import { type AgentCapability, hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { someOf } from '../../proto/problems/problem.ts';
-import { type Finding, findingOf } from './finding.ts';
+import { type Finding, findingOf, remedies } from './finding.ts';
 import { hostFindings } from './host-findings.ts';
 import { movedManagerFindings } from './machine-findings.ts';
 
@@ -62,6 +62,8 @@ function failureFinding(reason: string): Finding {
   return {
     where: 'cluster',
     what,
-    remedy: 'run shoal doctor with access to all stacks, when all managers are up and upgraded',
+    ...remedies({
+      Text: 'run shoal doctor with access to all stacks, when all managers are up and upgraded',
+    }),
   };
 }

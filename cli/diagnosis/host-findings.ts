@@ -3,10 +3,12 @@
 import type { ListedNode } from '../../proto/api/docker.ts';
 import type { CheckedDisk, HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
+import { pruneRemedy } from '../../proto/problems/node-problems.ts';
 import { someOf } from '../../proto/problems/problem.ts';
+import { readOnly } from '../../proto/problems/remedies.ts';
 import { expiryOf, spanOf } from '../../proto/problems/shared-rules.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
-import type { Finding } from './finding.ts';
+import { type Finding, remedies } from './finding.ts';
 import { openPortCommand } from './firewall-remedies.ts';
 import { probeFindings } from './probe-findings.ts';
 
@@ -50,8 +52,8 @@ export function hostFindings(nodes: readonly ListedNode[], checks: HostChecks): 
 
 function errorFindings(where: string, host: HostCheck): Finding[] {
   if (!host.Error) return [];
-  const remedy = `run shoal doctor again; if the problem persists, on ${where}: journalctl -u shoald`;
-  return [{ where, what: `its host could not be checked: ${host.Error}`, remedy }];
+  const remedy = readOnly('run shoal doctor again; if the problem persists', 'journalctl -u shoald', where);
+  return [{ where, what: `its host could not be checked: ${host.Error}`, ...remedies(remedy) }];
 }
 
 /** One finding for each port of a node. */
@@ -66,10 +68,10 @@ function portFindings({ BlockedPorts, Hosts }: HostChecks, names: ReadonlyMap<st
     return {
       where,
       what: `${Port}/${Protocol} (${portUses[Use]}) at ${Address} can’t be reached from ${senders}`,
-      remedy: [
-        `on ${where}: ${openPortCommand(firewall, paths[0]!, sources)}`,
-        'allow it permanently in the firewalls of these hosts and of your provider',
-      ].join('\n'),
+      ...remedies(
+        { Text: 'to open the port', Command: openPortCommand(firewall, paths[0]!, sources), Host: where },
+        { Text: 'allow it permanently in the firewalls of these hosts and of your provider' },
+      ),
     };
   });
 }
@@ -86,7 +88,10 @@ function routePortFindings(node: ListedNode, { ClosedRoutePorts = [], Firewall }
     {
       where,
       what: `it serves routes, but ${isByRules ? 'its firewall closes' : 'another node can’t reach'} ${ports}`,
-      remedy: `on ${where}: ${commands.join(' && ')}\nallow it permanently in the firewalls of this host and of your provider`,
+      ...remedies(
+        { Text: `to open ${ports}`, Command: commands.join(' && '), Host: where },
+        { Text: 'allow it permanently in the firewalls of this host and of your provider' },
+      ),
     },
   ];
 }
@@ -105,7 +110,14 @@ function clockFindings(where: string, { Clock }: HostCheck, reference: ClockRead
   const aheadMs = Clock.AheadMs - reference.AheadMs;
   if (Math.abs(aheadMs) - Clock.WithinMs - reference.WithinMs <= toleratedSkewMs) return [];
   const what = `its clock is ${spanOf(aheadMs)} ${aheadMs > 0 ? 'ahead of' : 'behind'} the cluster’s`;
-  return [{ where, what, kind: 'clock', remedy: `on ${where}: timedatectl set-ntp true` }];
+  return [
+    {
+      where,
+      what,
+      kind: 'clock',
+      ...remedies({ Text: 'to synchronize it', Command: 'timedatectl set-ntp true', Host: where }),
+    },
+  ];
 }
 
 function diskFindings(node: ListedNode, disk: CheckedDisk, hasPolicy: boolean): Finding[] {
@@ -116,22 +128,23 @@ function diskFindings(node: ListedNode, disk: CheckedDisk, hasPolicy: boolean): 
   const lacksInodes = UsedInodeShare > UsedShare;
   const percent = Math.ceil(share * 100);
   const what = `the disk of ${Path} ${lacksInodes ? `has used ${percent} % of its inodes` : `is ${percent} % full`}`;
-  const search = `to see what fills it, on ${where}: du -xh ${lacksInodes ? '--inodes ' : ''}-d 3 "$(stat -c %m ${Path})" | sort -h | tail`;
-  if (!HasImages) return [{ where, what, kind: 'disk-full', remedy: search }];
-  const remedy = [
-    'to remove unused untagged images: shoal doctor --fix',
-    hasPolicy
-      ? search
-      : 'to remove unused images and stopped containers from now on: shoal swarm update --cleanup-after 168h --cleanup-min-free 20%',
-  ].join('\n');
-  return [{ where, what, kind: 'disk-full', remedy, fix: { action: 'prune-images', nodeId: node.ID } }];
+  const du = `du -xh ${lacksInodes ? '--inodes ' : ''}-d 3 "$(stat -c %m ${Path})" | sort -h | tail`;
+  const search = readOnly('to see what fills it', du, where);
+  if (!HasImages) return [{ where, what, kind: 'disk-full', ...remedies(search) }];
+  const policy = {
+    Text: 'to remove unused images and stopped containers from now on',
+    Command: 'shoal swarm update --cleanup-after 168h --cleanup-min-free 20%',
+  };
+  const fix = { action: 'prune-images', nodeId: node.ID } as const;
+  return [{ where, what, kind: 'disk-full', ...remedies(pruneRemedy, hasPolicy ? search : policy), fix }];
 }
 
 function unmeasuredDiskFindings(where: string, { UnmeasuredDisk: path }: HostCheck): Finding[] {
   if (!path) return [];
   const what = `--cleanup-min-free has no effect: shoald can’t measure the disk of ${path}`;
-  const remedy = `if shoald runs in a container on ${where}, start it with: -v ${path}:${path}:ro\notherwise remove by age: shoal swarm update --cleanup-after 168h --cleanup-min-free 0%`;
-  return [{ where, what, remedy }];
+  const mount = { Text: `if shoald runs in a container on ${where}, start it with: -v ${path}:${path}:ro` };
+  const Command = 'shoal swarm update --cleanup-after 168h --cleanup-min-free 0%';
+  return [{ where, what, ...remedies(mount, { Text: 'otherwise remove by age', Command }) }];
 }
 
 function certificateFindings(node: ListedNode, { Certificate }: HostCheck, nowMs: number): Finding[] {
@@ -141,14 +154,25 @@ function certificateFindings(node: ListedNode, { Certificate }: HostCheck, nowMs
   const where = nodeName(node);
   const what = `its certificate ${expiryOf(ExpiresMs - nowMs)} and has not been renewed`;
   if (node.Status.State !== 'ready') {
-    return [{ where, what, remedy: 'start the node, which then renews it; if it is refused, join it again' }];
+    return [
+      {
+        where,
+        what,
+        ...remedies({ Text: 'start the node, which then renews it; if it is refused, join it again' }),
+      },
+    ];
   }
-  const remedy = `shoal doctor --fix\nif that fails, the log of the daemon on ${where} says why`;
-  return [{ where, what, remedy, fix: { action: 'renew-certificate', nodeId: node.ID } }];
+  const renew = remedies(
+    { Text: 'to renew it', Command: 'shoal doctor --fix' },
+    readOnly('if that fails, see why', 'journalctl -u shoald', where),
+  );
+  return [{ where, what, ...renew, fix: { action: 'renew-certificate', nodeId: node.ID } }];
 }
 
 function rootFindings({ RootExpiresMs, NowMs }: HostChecks): Finding[] {
   if (RootExpiresMs - NowMs > rootWarningMs) return [];
   const what = `the root certificate ${expiryOf(RootExpiresMs - NowMs)}`;
-  return [{ where: 'cluster', what, remedy: 'shoal swarm ca --rotate' }];
+  return [
+    { where: 'cluster', what, ...remedies({ Text: 'to replace it', Command: 'shoal swarm ca --rotate' }) },
+  ];
 }

@@ -2,7 +2,7 @@
 import type { ListedImage } from '../../proto/api/images.ts';
 import { pushAgain } from '../../proto/images/manifest.ts';
 import { someOf } from '../../proto/problems/problem.ts';
-import type { Finding } from './finding.ts';
+import { type Finding, remedies } from './finding.ts';
 
 /** Images that only a rollback needs are left out, because nobody can build them again. */
 export function imageFindings(images: readonly ListedImage[]): Finding[] {
@@ -15,12 +15,16 @@ export function imageFindings(images: readonly ListedImage[]): Finding[] {
       const what = `no manager ${Unknown > 0 ? 'that answers ' : ''}has all its layers${consequence}`;
       const update = `if the image has changed since, also run \`shoal service update --image ${Name} ${Services[0]}\``;
       return [
-        { where, what, remedy: [pushAgain(Name), ...(Services.length > 0 ? [update] : [])].join('\n') },
+        {
+          where,
+          what,
+          ...remedies({ Text: pushAgain(Name) }, ...(Services.length > 0 ? [{ Text: update }] : [])),
+        },
       ];
     }
     if (Complete > 1 || Incomplete === 0) return [];
-    const remedy =
+    const Text =
       'a new manager needs some time to fetch them; otherwise look for a full disk in the log of shoald on the other managers';
-    return [{ where, what: 'only one manager has all its layers', remedy }];
+    return [{ where, what: 'only one manager has all its layers', ...remedies({ Text }) }];
   });
 }

@@ -4,7 +4,7 @@ import { isIP } from 'node:net';
 import type { ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
 import type { PortPath } from '../../proto/objects/host-checks.ts';
 import { nodeName } from '../../proto/objects/node.ts';
-import type { Finding } from './finding.ts';
+import { type Finding, remedies } from './finding.ts';
 
 export function movedManagerFindings(node: ListedNode, blockedPorts: readonly PortPath[]): Finding[] {
   const { Status, ManagerStatus } = node;
@@ -19,7 +19,9 @@ export function movedManagerFindings(node: ListedNode, blockedPorts: readonly Po
     {
       where,
       what: `it advertises ${advertised} to the other managers, but connects from ${Status.Addr}`,
-      remedy: `if its address has changed, on ${where}: set "advertise-addr" to "${Status.Addr}" in /etc/shoal/shoald.json, then systemctl restart shoald`,
+      ...remedies({
+        Text: `if its address has changed, on ${where}: set "advertise-addr" to "${Status.Addr}" in /etc/shoal/shoald.json, then systemctl restart shoald`,
+      }),
     },
   ];
 }
@@ -32,5 +34,7 @@ export function ownAddressFindings(
   if (!asked?.AddressWarning) return [];
   const node = nodes.find(({ ID }) => ID === asked.NodeID);
   const [what = '', ...steps] = asked.AddressWarning.split('. ');
-  return [{ where: node ? nodeName(node) : 'this node', what, remedy: steps.join('\n') }];
+  return [
+    { where: node ? nodeName(node) : 'this node', what, ...remedies(...steps.map((Text) => ({ Text }))) },
+  ];
 }

@@ -2,7 +2,8 @@
 import type { FailedProbe, HostCheck, HostChecks, PortPath } from '../../proto/objects/host-checks.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { someOf } from '../../proto/problems/problem.ts';
-import type { Finding } from './finding.ts';
+import { readOnly } from '../../proto/problems/remedies.ts';
+import { type Finding, remedies } from './finding.ts';
 import { type Cause, causesOf } from './firewall-remedies.ts';
 
 /** Failed probes with one cause on one node. */
@@ -53,15 +54,22 @@ function groupFinding({ nodeId, cause, probes }: Group, nameOf: NameOf): Finding
   const where = nameOf(nodeId);
   const symptoms = symptomsOf(nodeId, probes, nameOf).join('; ');
   if (cause) {
-    const remedy = [`on ${where}: ${cause.command}`, ...(cause.permanently ? [cause.permanently] : [])];
-    return { where, what: `${symptoms}, because ${cause.reason}`, remedy: remedy.join('\n') };
+    const advice = [
+      { Text: 'to let them pass', Command: cause.command, Host: where },
+      ...(cause.permanently ? [{ Text: cause.permanently }] : []),
+    ];
+    return { where, what: `${symptoms}, because ${cause.reason}`, ...remedies(...advice) };
   }
   const search =
     probes[0]?.Kind === 'dns'
-      ? `on ${where}, look for errors of shoal-names, and for a rule that drops packets from the interfaces shoal*`
-      : 'on the nodes named, look for errors, and for a rule that drops forwarded packets of the interfaces shoal*';
-  const remedy = `shoal network diff ${where}\n${search}: journalctl -u shoald; nft list ruleset`;
-  return { where, what: symptoms, remedy };
+      ? 'look for errors of shoal-names, and for a rule that drops packets from the interfaces shoal*'
+      : 'look for errors, and for a rule that drops forwarded packets of the interfaces shoal* on the nodes named; for example';
+  const compare = readOnly('to compare its kernel with what it should have', `shoal network diff ${where}`);
+  return {
+    where,
+    what: symptoms,
+    ...remedies(compare, readOnly(search, 'journalctl -u shoald; nft list ruleset', where)),
+  };
 }
 
 function symptomsOf(nodeId: NodeId, probes: readonly FailedProbe[], nameOf: NameOf): string[] {
@@ -87,16 +95,20 @@ function natFindings(where: string, { NetworksWithoutNat = [] }: HostCheck): Fin
     {
       where,
       what: `its tasks can’t reach addresses outside of the cluster, because the engine’s NAT rules for ${someOf(NetworksWithoutNat)} are missing, as after "systemctl restart nftables"`,
-      remedy: [
-        `on ${where}: systemctl restart docker`,
-        'to prevent it, remove "flush ruleset" from /etc/nftables.conf, and reload nftables instead of restarting it',
-      ].join('\n'),
+      ...remedies(
+        { Text: 'to create them again', Command: 'systemctl restart docker', Host: where },
+        {
+          Text: 'to prevent it, remove "flush ruleset" from /etc/nftables.conf, and reload nftables instead of restarting it',
+        },
+      ),
     },
   ];
 }
 
 function untestedFindings(where: string, { ProbeError }: HostCheck): Finding[] {
   if (!ProbeError) return [];
-  const remedy = `run shoal doctor again; if the problem persists, on ${where}: journalctl -u shoald`;
-  return [{ where, what: `not all networks of its tasks could be tested: ${ProbeError}`, remedy }];
+  const remedy = readOnly('run shoal doctor again; if the problem persists', 'journalctl -u shoald', where);
+  return [
+    { where, what: `not all networks of its tasks could be tested: ${ProbeError}`, ...remedies(remedy) },
+  ];
 }

@@ -11,11 +11,13 @@ import type {
 import { nodeName } from '../../proto/objects/node.ts';
 import { type ClusterNode, stackLabel, type Volume } from '../../proto/objects/objects.ts';
 import { isSlotPin, volumeMountsOf } from '../../proto/options/volume-mounts.ts';
+import { advised } from '../../proto/problems/remedies.ts';
 import { oldCopyKeptMs, oldCopyName, timeOfOldCopy } from '../../proto/volumes/copy-names.ts';
 import { stackOfVolume } from './access/ownership.ts';
 import type { View } from './view.ts';
+import { choiceAdvice, volumeAdvice } from './volume-advice.ts';
 import { claimsOfTask, volumeNamed } from './volumes/claims.ts';
-import { copyOn, damageOf, mayHoldData, nodesWithData, ownerName, reportsVolumes } from './volumes/copies.ts';
+import { copyOn, damageOf, mayHoldData, ownerName, reportsVolumes } from './volumes/copies.ts';
 import { candidatesFor } from './volumes/location.ts';
 import { presentUsersOf } from './volumes/present-users.ts';
 import { boundUsersOf, namesPlacedWith } from './volumes/users.ts';
@@ -75,54 +77,29 @@ export function inspectedVolume(view: View, name: string): InspectedVolume | und
 function stateOf(view: View, volume: Volume): Pick<ListedVolume, 'State' | 'Problem'> {
   const node = view.get('node', volume.NodeID);
   const [name, owner] = [volume.Spec.Name, ownerName(view, volume)];
-  const failing = (State: VolumeState, Message: string, ...first: string[]) => ({
+  const failing = (State: VolumeState, Message: string) => ({
     State,
-    Problem: { Message, Remedies: [...first, ...remedies(view, volume, State)] },
+    Problem: { Message, ...advised(volumeAdvice(view, volume, State, oldCopiesOf(view, name))) },
   });
   if (!node) {
     // The record was made with the node's removal, and the volume may never have belonged to a service.
     if (!volume.Seen && !isSlotPin(name) && listedUsers(view, name).length === 0)
       return { State: 'node-removed' };
-    const message = `it is on node ${owner}, which is not in the cluster`;
-    return failing('node-removed', message, ...(isSlotPin(name) ? [] : ['join that machine to the cluster']));
+    return failing('node-removed', `it is on node ${owner}, which is not in the cluster`);
   }
   if (volume.Operation) return { State: 'busy' };
-  if (node.Status.State === 'down')
-    return failing('node-down', `it is on node ${owner}, which is down`, `start ${owner}`);
+  if (node.Status.State === 'down') return failing('node-down', `it is on node ${owner}, which is down`);
   const damage = damageOf(view, volume);
   if (damage === 'missing') return failing(damage, `node ${owner} no longer has it`);
-  if (damage === 'replaced') {
-    const message = `node ${owner} has a volume of this name, but it was created again or is an older copy`;
-    return failing(damage, message, `to use that copy: shoal volume assign ${name} ${owner}`);
-  }
+  if (damage === 'replaced')
+    return failing(
+      damage,
+      `node ${owner} has a volume of this name, but it was created again or is an older copy`,
+    );
   const State = volume.IsReserved ? 'reserved' : 'ready';
   if (node.Spec.Availability !== 'drain' || !listedUsers(view, name).some(({ IsBound }) => IsBound))
     return { State };
-  const Remedies = [`shoal node update --availability active ${owner}`, `or: shoal volume move ${name} NODE`];
-  return {
-    State,
-    Problem: { Message: `it is on node ${owner}, which is drained, so its tasks can't start`, Remedies },
-  };
-}
-
-/** The commands that do without the recorded copy of a volume. */
-function remedies(view: View, { Spec: { Name }, NodeID }: Volume, state: VolumeState): string[] {
-  const force = state === 'node-down' || state === 'node-removed' ? '--force ' : '';
-  if (listedUsers(view, Name).length === 0)
-    return [`if it is no longer needed: shoal volume rm ${force}${Name}`];
-  if (isSlotPin(Name)) return [`to use another node: shoal volume assign ${Name} NODE`];
-  const others = nodesWithData(view, Name).filter(({ ID }) => ID !== NodeID);
-  const other = others.length === 1 ? nodeName(others[0]!) : 'NODE';
-  return [
-    ...(others.length > 0
-      ? [
-          `to use another copy (see shoal volume inspect --pretty ${Name}): shoal volume assign ${Name} ${other}`,
-        ]
-      : []),
-    ...oldCopyAdvice(view, Name),
-    `to restore a backup: shoal volume restore ${Name} --node NODE --force`,
-    `to start without the data: shoal volume assign ${Name} NODE --empty`,
-  ];
+  return failing(State, `it is on node ${owner}, which is drained, so its tasks can't start`);
 }
 
 /** The names without a record for which tasks wait because several nodes have data. */
@@ -145,10 +122,7 @@ function ambiguousVolume(view: View, name: string): ListedVolume {
     .join(', ');
   const Problem = {
     Message: `nodes ${nodes} each have a volume of this name, and its tasks wait until one is chosen`,
-    Remedies: [
-      `to compare them: shoal volume inspect --pretty ${name}`,
-      `to choose one: shoal volume assign ${name} NODE`,
-    ],
+    ...advised(choiceAdvice(view, name)),
   };
   return { ...withoutRecord(view, name), State: 'ambiguous', Problem };
 }

@@ -1,6 +1,7 @@
 /** Writes a notification as the headers and body of a request: as JSON, for Slack or for ntfy. Pure. */
 import type { Notification, WebhookFormat } from '../../proto/api/notifications.ts';
 import { objectText, type Problem } from '../../proto/api/problems.ts';
+import { remedyLine } from '../../proto/problems/remedies.ts';
 import { cut } from './plan.ts';
 
 export interface Payload {
@@ -63,7 +64,10 @@ function fitted(message: Notification, maxBytes: number, escaped: (text: string)
   if (Type === 'test') return `This is a test. The cluster's problems will be reported here.\n\n${sender}`;
   const shown: string[] = [];
   let freeBytes = maxBytes - lastLineBytes - Buffer.byteLength(sender);
-  for (const paragraph of [...Began.map(startText), ...Ended.map(endText)].map(escaped)) {
+  for (const paragraph of [
+    ...Began.map((problem) => startText(problem, Date.parse(message.Time))),
+    ...Ended.map(endText),
+  ].map(escaped)) {
     const bytes = Buffer.byteLength(paragraph) + 2;
     if (bytes > freeBytes) continue;
     freeBytes -= bytes;
@@ -74,11 +78,11 @@ function fitted(message: Notification, maxBytes: number, escaped: (text: string)
   return [...shown, ...rest, sender].join('\n\n');
 }
 
-function startText({ Object: object, Cause, Since, Remedies }: Problem): string {
+function startText({ Object: object, Cause, Since, Advice }: Problem, nowMs: number): string {
   return [
     `Problem: ${line(objectText(object), 100)}: ${line(Cause, 500)}`,
     `Since ${timeText(Since)}`,
-    ...Remedies.slice(0, 3).map((remedy) => `→ ${line(remedy, 300)}`),
+    ...Advice.slice(0, 3).map((remedy) => `→ ${line(remedyLine(remedy, nowMs), 600)}`),
   ].join('\n');
 }
 

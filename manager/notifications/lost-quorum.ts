@@ -1,5 +1,5 @@
 /** Describes what a manager without a leader knows: whom it can't reach, but not how those managers are. Pure. */
-import type { Problem } from '../../proto/api/problems.ts';
+import type { Problem, Remedy } from '../../proto/api/problems.ts';
 import { asId, type NodeId } from '../../proto/objects/ids.ts';
 import { problemOf } from '../../proto/problems/problem.ts';
 import type { View } from '../model/view.ts';
@@ -27,20 +27,26 @@ export function lostQuorum(view: View, self: NodeId, { members }: QuorumStatus, 
   const reached = voters.length - missing.length;
   const needed = Math.floor(voters.length / 2) + 1;
   const Name = hostnameOf(view, self);
-  const problem = (Cause: string, Remedies: string[]) =>
-    problemOf({ Type: 'node', ID: self, Name }, 'no-quorum', { Cause, Remedies, sinceMs });
+  const problem = (Cause: string, Advice: Remedy[]) =>
+    problemOf({ Type: 'node', ID: self, Name }, 'no-quorum', { Cause, Advice, sinceMs });
   if (reached >= needed) {
     return problem(
       `this manager knows no leader, although it reaches ${reached} of ${voters.length} managers${names && ` (not ${names})`}`,
-      ['run "shoal info" and "journalctl -u shoald" on each manager'],
+      [{ Text: 'run "shoal info" and "journalctl -u shoald" on each manager' }],
     );
   }
   const unlock = view.cluster()?.Private.UnlockKey ? ', and run "shoal swarm unlock"' : '';
   return problem(
     `this manager has no quorum: it can't reach ${names}, and ${needed} of ${voters.length} managers are needed. Unless the others have a quorum without it, the cluster accepts no changes and replaces no tasks`,
     [
-      `run "shoal info" on the managers that it can't reach. If they answer, repair their connection to ${Name}; otherwise start shoald there${unlock}`,
-      `only if they are permanently lost, run "shoal swarm init --force-new-cluster" on ${Name}`,
+      {
+        Text: `run "shoal info" on the managers that it can't reach. If they answer, repair their connection to ${Name}; otherwise start shoald there${unlock}`,
+      },
+      {
+        Text: 'only if they are permanently lost',
+        Command: 'shoal swarm init --force-new-cluster',
+        Host: Name,
+      },
     ],
   );
 }

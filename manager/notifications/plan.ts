@@ -85,7 +85,8 @@ export function planMessage(seen: Observation, announced: readonly Problem[]): P
   const due = dueOf(starts).sort((a, b) => rankOf(a) - rankOf(b));
   const Began = due.slice(0, maxAnnounced - lasting.length).map(shortened);
   return {
-    content: { Began, Ended, Omitted: due.length - Began.length },
+    // What a manager of 0.3.0 has stored has no `Advice`.
+    content: { Began, Ended: Ended.map(remembered), Omitted: due.length - Began.length },
     announced: [...lasting, ...Began.map(remembered)],
   };
 }
@@ -105,7 +106,7 @@ function shortened(problem: Problem): Problem {
 }
 
 function remembered({ ID, Kind, Object: object, Cause, Since }: Problem): Problem {
-  return { ID, Kind, Object: object, Cause: cut(Cause, 300), Since, Remedies: [] };
+  return { ID, Kind, Object: object, Cause: cut(Cause, 300), Since, Advice: [], Remedies: [] };
 }
 
 /** At most `length` UTF-16 units of `text`, and no half of a character. */

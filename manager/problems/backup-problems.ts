@@ -1,8 +1,9 @@
 /** Backups that failed, are overdue, or can't run. Pure. */
 import type { BackupStatus } from '../../proto/api/backups.ts';
-import type { Problem, ProblemObject } from '../../proto/api/problems.ts';
+import type { Problem, ProblemObject, Remedy } from '../../proto/api/problems.ts';
 import type { Service } from '../../proto/objects/objects.ts';
 import { problemOf, theCluster } from '../../proto/problems/problem.ts';
+import { readOnly } from '../../proto/problems/remedies.ts';
 import { serviceObject } from '../../proto/problems/shared-rules.ts';
 import type { View } from '../model/view.ts';
 import { scheduleObstacle } from '../model/volumes/backup-status.ts';
@@ -13,9 +14,11 @@ export function scheduleProblems(view: View, service: Service, sinceMs: number):
   return [
     problemOf(serviceObject(service), 'backup', {
       Cause: `it has a backup schedule, but ${obstacle}`,
-      Remedies: [
-        `backups need a target (shoal swarm update --backup-target TARGET --backup-secret SECRET), and volumes of the service's stack that "shoal volume ls" lists`,
-        `to remove the schedule: shoal service update --backup '' ${service.Spec.Name}`,
+      Advice: [
+        {
+          Text: `backups need a target (shoal swarm update --backup-target TARGET --backup-secret SECRET), and volumes of the service's stack that "shoal volume ls" lists`,
+        },
+        { Text: 'to remove the schedule', Command: `shoal service update --backup '' ${service.Spec.Name}` },
       ],
       sinceMs,
     }),
@@ -24,27 +27,27 @@ export function scheduleProblems(view: View, service: Service, sinceMs: number):
 
 export function backupProblems(status: BackupStatus): Problem[] {
   const { Volume, LastSuccess, LastError, Schedule, IsOverdue } = status;
-  const found = (Cause: string, since: string, ...Remedies: string[]) => [
+  const found = (Cause: string, since: string, ...Advice: Remedy[]) => [
     problemOf(Volume ? volumeObject(Volume) : theCluster, 'backup', {
       Cause,
-      Remedies,
+      Advice,
       sinceMs: Date.parse(since),
     }),
   ];
-  const command = Volume ? `shoal volume backup ${Volume}` : 'shoal backup upload';
+  const Command = Volume ? `shoal volume backup ${Volume}` : 'shoal backup upload';
   const lastGood = LastSuccess ? `the last good one is of ${LastSuccess.At}` : 'none has succeeded yet';
   if (LastError) {
     const cause = `its backup failed at ${LastError.At}, and ${lastGood}: ${LastError.Message}`;
-    return found(cause, LastError.DueSince ?? LastError.At, `fix the cause, then run: ${command}`);
+    return found(cause, LastError.DueSince ?? LastError.At, { Text: 'fix the cause, then run', Command });
   }
   if (IsOverdue && Schedule) {
     const cause = `its backup was due at ${Schedule.DueAt} and has not been made; ${lastGood}`;
-    const look = Volume ? [`see what holds it up: shoal volume inspect --pretty ${Volume}`] : [];
-    return found(cause, Schedule.DueAt, ...look, command);
+    const look = Volume ? [readOnly('see what holds it up', `shoal volume inspect --pretty ${Volume}`)] : [];
+    return found(cause, Schedule.DueAt, ...look, { Text: 'to make it now', Command });
   }
   if (!LastSuccess?.Warning) return [];
   const cause = `its last backup succeeded, but old snapshots were not removed: ${LastSuccess.Warning}`;
-  return found(cause, LastSuccess.At, `the next backup tries again: ${command}`);
+  return found(cause, LastSuccess.At, { Text: 'the next backup tries again', Command });
 }
 
 /** By name, because a volume can have a problem before it has a record. */

@@ -63,7 +63,7 @@ function volumeProblems(view: View, now: number): Problem[] {
   return volumesWithProblems(view).map(({ name, problem, node }) =>
     problemOf(volumeObject(name), 'volume', {
       Cause: problem.Message,
-      Remedies: problem.Remedies,
+      Advice: problem.Advice,
       sinceMs: node?.Private.DownSince ?? now,
     }),
   );
@@ -74,7 +74,7 @@ function mountProblems(view: View, service: Service, sinceMs: number): Problem[]
     problemOf(serviceObject(service), 'configuration', {
       topic: 'mounts',
       Cause: Message,
-      Remedies: [Remedy],
+      Advice: [{ Text: Remedy }],
       sinceMs,
     }),
   );

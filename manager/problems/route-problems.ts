@@ -1,8 +1,10 @@
 /** Nodes that don't serve routes, and host names whose certificates fail or expire. Pure. */
-import type { Problem } from '../../proto/api/problems.ts';
+import type { Problem, Remedy } from '../../proto/api/problems.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import { type Service, stackLabel } from '../../proto/objects/objects.ts';
 import { type NamedNode, namedNodes } from '../../proto/problems/examined-nodes.ts';
 import { changedAtMs, type Details, problemOf, someOf, theCluster } from '../../proto/problems/problem.ts';
+import { readOnly } from '../../proto/problems/remedies.ts';
 import { expiryOf, serviceObject } from '../../proto/problems/shared-rules.ts';
 import type { RouteNode } from '../../proto/routes/listing.ts';
 import { servesRoutesLabel } from '../../proto/routes/settings.ts';
@@ -56,9 +58,9 @@ function unservedProblems(servers: readonly Server[], sinceMs: number): Problem[
   return [
     problemOf(theCluster, 'route', {
       Cause: `no node serves routes (${reason})`,
-      Remedies: [
-        ...(first ? ['to see the reason for each node: shoal route ls'] : []),
-        `to choose another node: shoal node update --label-add ${servesRoutesLabel}=true NODE`,
+      Advice: [
+        ...(first ? [readOnly('to see the reason for each node', 'shoal route ls')] : []),
+        { Text: `to choose another node: shoal node update --label-add ${servesRoutesLabel}=true NODE` },
       ],
       sinceMs,
     }),
@@ -66,15 +68,22 @@ function unservedProblems(servers: readonly Server[], sinceMs: number): Problem[
 }
 
 function serverProblems({ node, name, reference, State, Problems, sinceMs, isNew }: Server): Problem[] {
-  const found = (Cause: string, Remedies: string[], startMs = sinceMs) =>
-    problemOf({ Type: 'node', ID: node.ID, Name: name }, 'route', { Cause, Remedies, sinceMs: startMs });
-  const exclude = `if it need not serve routes: shoal node update --label-add ${servesRoutesLabel}=false ${reference}`;
+  const found = (Cause: string, Advice: Remedy[], startMs = sinceMs) =>
+    problemOf({ Type: 'node', ID: node.ID, Name: name }, 'route', { Cause, Advice, sinceMs: startMs });
+  const exclude = {
+    Text: 'if it need not serve routes',
+    Command: `shoal node update --label-add ${servesRoutesLabel}=false ${reference}`,
+  };
   const placed = (remedy: string) =>
     remedy.startsWith('shoal ') ? remedy : `on ${name}: ${remedy.replace(/ NODE$/, ` ${reference}`)}`;
   // A node that is down is listed already.
   if (node.Status.State !== 'ready' || isNew) return [];
   if (State === 'starting')
-    return [found('it does not serve routes: HAProxy has not started', [`on ${name}: journalctl -u shoald`])];
+    return [
+      found('it does not serve routes: HAProxy has not started', [
+        readOnly('to see why', 'journalctl -u shoald', nodeName(node)),
+      ]),
+    ];
   if (State === 'unable') {
     const isLabelled = node.Spec.Labels[servesRoutesLabel] === 'true';
     const cause = `it has the label ${servesRoutesLabel}=true, but can’t serve routes: ${Problems[0]!.Message}`;
@@ -86,7 +95,7 @@ function serverProblems({ node, name, reference, State, Problems, sinceMs, isNew
       found(
         State === 'serving' ? Message : `it does not serve routes: ${Message}`,
         [
-          ...(Remedy ? [placed(Remedy)] : []),
+          ...(Remedy ? [{ Text: placed(Remedy) }] : []),
           ...(State === 'serving' || Remedy?.includes(servesRoutesLabel) ? [] : [exclude]),
         ],
         Date.parse(Since),
@@ -95,7 +104,7 @@ function serverProblems({ node, name, reference, State, Problems, sinceMs, isNew
 }
 
 /** What is wrong with one host name. Those of a service with the same topic make one problem. */
-interface HostFault extends Pick<Details, 'Remedies' | 'sinceMs' | 'isPlanned'> {
+interface HostFault extends Pick<Details, 'Advice' | 'sinceMs' | 'isPlanned'> {
   readonly topic: 'route' | 'order' | 'renewal' | 'own-certificate' | 'expiry';
   readonly service: Service;
   readonly host: string;
@@ -106,11 +115,11 @@ interface HostFault extends Pick<Details, 'Remedies' | 'sinceMs' | 'isPlanned'> 
 
 function hostProblem(faults: readonly HostFault[]): Problem {
   const sorted = faults.toSorted((a, b) => a.rank - b.rank);
-  const { service, topic, cause, Remedies } = sorted[0]!;
+  const { service, topic, cause, Advice } = sorted[0]!;
   return problemOf(serviceObject(service), topic === 'route' ? 'route' : 'certificate', {
     topic,
     Cause: cause(someOf([...new Set(sorted.map(({ host }) => host))])),
-    Remedies,
+    Advice,
     sinceMs: faults.reduce((first, { sinceMs }) => Math.min(first, sinceMs), Infinity),
     isPlanned: faults.every(({ isPlanned }) => isPlanned),
   });
@@ -140,7 +149,7 @@ function refusedHosts(view: View, servers: readonly Server[], now: number): Host
       host,
       rank: 0,
       cause: (hosts) => `${hosts} on ${nodes}: ${Message}`,
-      Remedies: Remedy ? [Remedy] : [],
+      Advice: Remedy ? [{ Text: Remedy }] : [],
       sinceMs: Date.parse(Since),
       isPlanned: Service !== undefined && now - Date.parse(Since) < listenMs,
     }));
@@ -173,7 +182,7 @@ function faultsOf(view: View, service: Service, record: HostCertificate, now: nu
   const { State, Served, Reason, Remedy, RetryAt } = certificateOf(view, service, record.ID);
   const endMs = Date.parse(Served?.NotAfter ?? '') || 0;
   const isExpiring = warnsFromMs(record) <= now;
-  const shared = { service, host: record.ID, rank: endMs, Remedies: Remedy ? [Remedy] : [] };
+  const shared = { service, host: record.ID, rank: endMs, Advice: Remedy ? [{ Text: Remedy }] : [] };
   const left = Served ? `; the one in use ${expiryOf(endMs - now)}` : '';
   const ownFailure = ownFailureOf(service, record);
   if (ownFailure) {
@@ -191,9 +200,9 @@ function faultsOf(view: View, service: Service, record: HostCertificate, now: nu
         topic: Served ? 'renewal' : 'order',
         cause: (hosts) =>
           `the certificate for ${hosts} can’t be ${Served ? 'renewed' : 'ordered'}${left}: ${Reason}`,
-        Remedies: [
-          ...shared.Remedies,
-          ...(RetryAt ? [`the order is tried again at ${RetryAt.replace(/\.\d+Z$/, 'Z')}`] : []),
+        Advice: [
+          ...shared.Advice,
+          ...(RetryAt ? [{ Text: `the order is tried again at ${RetryAt.replace(/\.\d+Z$/, 'Z')}` }] : []),
         ],
         sinceMs,
         isPlanned: Refusals <= 1 && now - sinceMs < firstFailureMs && !isExpiring,
@@ -203,16 +212,14 @@ function faultsOf(view: View, service: Service, record: HostCertificate, now: nu
   if (!isExpiring) return [];
   const isOwn = Served?.Source === 'own';
   const why = isOwn ? '' : `, and has not been renewed${Reason ? `: ${Reason}` : ''}`;
-  const remedy = isOwn
-    ? `to replace it: ${replaceCertificateCommand(service)}`
-    : (Remedy ?? 'shoal route ls');
+  const Text = isOwn ? `to replace it: ${replaceCertificateCommand(service)}` : Remedy;
   return [
     {
       ...shared,
       topic: 'expiry',
       cause: (hosts) =>
         `${isOwn ? 'its own' : 'the'} certificate for ${hosts} ${expiryOf(endMs - now)}${why}`,
-      Remedies: [remedy],
+      Advice: [Text ? { Text } : readOnly('to see the state of its order', 'shoal route ls')],
       sinceMs: warnsFromMs(record),
     },
   ];

@@ -1,9 +1,10 @@
 /** Problems with the tasks of a service: replicas that don't run, crash loops, stuck updates and failed jobs. Pure. */
 
-import type { Problem, ProblemKind } from '../../proto/api/problems.ts';
+import type { Problem, ProblemKind, Remedy } from '../../proto/api/problems.ts';
 import type { RestartPolicy, Service, Task } from '../../proto/objects/objects.ts';
 import { changedAtMs, type Details, problemOf } from '../../proto/problems/problem.ts';
-import { pausedUpdate, serviceObject } from '../../proto/problems/shared-rules.ts';
+import { readOnly } from '../../proto/problems/remedies.ts';
+import { pausedUpdate, serviceObject, whyRemedy } from '../../proto/problems/shared-rules.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
 import { endedByItself, lostSince, stableRunMs } from '../model/services/failures.ts';
@@ -126,13 +127,17 @@ function crashLoop(scene: Scene): Found | undefined {
   return {
     kind: 'crash-loop',
     Cause: `crash loop${which}: ${Count} tasks in a row have ended, the last one${after} with: ${Last.Text}`,
-    Remedies: [`to see its last log lines: shoal service why ${scene.name}`, ...wayBack(scene)],
+    Advice: [logRemedy(scene.name), ...wayBack(scene)],
     sinceMs: Since,
     TaskID: Last.ID,
   };
 }
 
-function wayBack({ service, name }: Scene): string[] {
+function logRemedy(name: string): Remedy {
+  return whyRemedy(name, 'to see its last log lines');
+}
+
+function wayBack({ service, name }: Scene): Remedy[] {
   const canGoBack = service.PreviousSpec && service.UpdateStatus?.State.startsWith('rollback') === false;
   if (!canGoBack) return [];
   // After a rollback of the service alone, its next deploy would use the new version again.
@@ -141,8 +146,10 @@ function wayBack({ service, name }: Scene): string[] {
     before.some((one) => one.ConfigName === ConfigName && one.ConfigID !== ConfigID),
   );
   return [
-    ...(rotated ? [`if its new config is the cause: shoal config rollback ${rotated.ConfigName}`] : []),
-    `if its last update is the cause: shoal service rollback ${name}`,
+    ...(rotated
+      ? [{ Text: 'if its new config is the cause', Command: `shoal config rollback ${rotated.ConfigName}` }]
+      : []),
+    { Text: 'if its last update is the cause', Command: `shoal service rollback ${name}` },
   ];
 }
 
@@ -162,7 +169,7 @@ function failedRuns({ view, service, name }: Scene): Found | undefined {
   return {
     kind: 'job-failed',
     Cause: `its ${which} failed${reason ? `: ${reason}` : ''}`,
-    Remedies: [`to see its last log lines: shoal service why ${name}`, `shoal service runs ${name}`],
+    Advice: [logRemedy(name), readOnly('to list its runs', `shoal service runs ${name}`)],
     sinceMs: first.EndedAt ?? first.ScheduledAt,
     TaskID: task?.ID,
   };
@@ -184,10 +191,10 @@ function noRestart(scene: Scene): Found | undefined {
   return {
     kind: service.JobStatus ? 'job-failed' : 'restarts-exhausted',
     Cause: `${what}, because ${refusingPolicy(view, task)}. Its last task ended: ${end}`,
-    Remedies: [
-      `to start it again: shoal service update --force ${name}`,
-      `to see its last log lines: shoal service why ${name}`,
-      `if it is no longer needed: shoal service ${remove}`,
+    Advice: [
+      { Text: 'to start it again', Command: `shoal service update --force ${name}` },
+      logRemedy(name),
+      { Text: 'if it is no longer needed', Command: `shoal service ${remove}` },
     ],
     sinceMs: slot.emptySinceMs,
     // With a topic of its own, the failure before it has ended.
@@ -238,7 +245,7 @@ function missingReplicas(scene: Scene, isListed: boolean): Found | undefined {
   return {
     kind: lacksAddress(view, task) ? 'addresses-exhausted' : 'missing-replicas',
     Cause: `${countOf(scene)}: ${reasonOfSlot(view, slot, now)}`,
-    Remedies: [`shoal service why ${name}`, ...(unexpected.length > 0 ? wayBack(scene) : [])],
+    Advice: [whyRemedy(name), ...(unexpected.length > 0 ? wayBack(scene) : [])],
     sinceMs: slot.emptySinceMs,
     isPlanned: unexpected.length === 0,
     ...(unexpected.length === 0 && isPeriodic(scene, slot) && { topic: 'exited' }),
@@ -271,7 +278,7 @@ function slotsWithoutTasks(scene: Scene): Found | undefined {
   if (scene.slots.length >= scene.wanted || isRecent(sinceMs, graceMs, now)) return undefined;
   const reason = explainLimit(view, service) ?? 'waiting for the managers to create its tasks';
   const Cause = `${countOf(scene)}: ${reason}`;
-  return { kind: 'missing-replicas', Cause, Remedies: [`shoal service why ${name}`], sinceMs };
+  return { kind: 'missing-replicas', Cause, Advice: [whyRemedy(name)], sinceMs };
 }
 
 /** Only an automatic rollback leaves no previous spec. */
@@ -282,9 +289,9 @@ function rolledBack({ service, name, now }: Scene): Problem | undefined {
     return undefined;
   return problemOf(serviceObject(service), 'update-rolled-back', {
     Cause: `it runs its previous version: ${Message}`,
-    Remedies: [
-      `shoal service why ${name}`,
-      'correct the update and deploy it again; this entry ends then, or after an hour',
+    Advice: [
+      whyRemedy(name),
+      { Text: 'correct the update and deploy it again; this entry ends then, or after an hour' },
     ],
     sinceMs,
   });
@@ -298,7 +305,7 @@ function waitingUpdate(scene: Scene): Problem | undefined {
   const stuck = (reason: string, sinceMs: number) =>
     problemOf(serviceObject(service), 'update-stuck', {
       Cause: `its ${State === 'updating' ? 'update' : 'rollback'} can’t continue: ${reason}`,
-      Remedies: [`shoal service why ${name}`, ...wayBack(scene)],
+      Advice: [whyRemedy(name), ...wayBack(scene)],
       sinceMs,
     });
   const waitsSince = ({ task, failures }: SlotState) => failures?.Since ?? Date.parse(task.CreatedAt);

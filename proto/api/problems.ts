@@ -33,7 +33,28 @@ export interface ProblemObject {
   readonly Name: string;
 }
 
-export interface Problem {
+/** One way to deal with a problem. */
+export interface Remedy {
+  /** What it does, when it applies, and which data it discards. */
+  readonly Text: string;
+  /** A complete line for a shell. Unless it is read-only, it ends the problem if the condition in `Text` holds. */
+  readonly Command?: string;
+  /** The name of the host on which root has to run the command. Without it, any client of the cluster can. */
+  readonly Host?: string;
+  /** The command only shows more about the problem. */
+  readonly IsReadOnly?: true;
+  /** The time of the data that it brings back, in RFC 3339. Clients show the age, which would keep changing the list. */
+  readonly DataFrom?: string;
+}
+
+export interface Advised {
+  /** The best remedy comes first. Managers of 0.3.0 don't send it, so clients read it with `adviceOf`. */
+  readonly Advice: readonly Remedy[];
+  /** The same remedies as lines of text. */
+  readonly Remedies: readonly string[];
+}
+
+export interface Problem extends Advised {
   /** The same as long as the problem lasts, also when its kind or cause changes. */
   readonly ID: string;
   readonly Kind: ProblemKind;
@@ -42,8 +63,6 @@ export interface Problem {
   readonly Cause: string;
   /** When it began, in RFC 3339. */
   readonly Since: string;
-  /** Commands or sentences, the most useful first. */
-  readonly Remedies: readonly string[];
   /** It follows from an update or a restart that is going as it should, so nobody is notified. */
   readonly IsPlanned?: true;
   /** The task whose log may show the cause. */

@@ -2,6 +2,7 @@
 
 import type { BackupState, VolumeOperation, VolumeOutcome } from '../objects/volume.ts';
 import { isSlotPin } from '../options/volume-mounts.ts';
+import type { Advised } from './problems.ts';
 import type { ActionPlan } from './services.ts';
 
 /**
@@ -42,7 +43,7 @@ export interface ListedVolume extends VolumeSize {
   readonly CreatedAt?: string;
   readonly State: VolumeState;
   /** Why tasks can't use the volume, and the ways to change that. */
-  readonly Problem?: { readonly Message: string; readonly Remedies: readonly string[] };
+  readonly Problem?: { readonly Message: string } & Advised;
   readonly Users: readonly ListedVolumeUser[];
   readonly Operation?: VolumeOperation;
   readonly Outcome?: VolumeOutcome;

@@ -1,9 +1,11 @@
 /** Problems of the nodes together: the number of managers, their quorum, and versions. Pure. */
-import type { Problem } from '../api/problems.ts';
+import type { Problem, Remedy } from '../api/problems.ts';
 import { daemonVersionLabel } from '../objects/node-labels.ts';
 import { groupBy } from '../runtime/grouping.ts';
 import { isOurs, type NamedNode } from './examined-nodes.ts';
+import { startRemedy } from './node-problems.ts';
 import { changedAtMs, problemOf, someOf, theCluster } from './problem.ts';
+import { readOnly } from './remedies.ts';
 
 export function clusterProblems(nodes: readonly NamedNode[], nowMs: number): Problem[] {
   const spare = nodes.filter(
@@ -28,12 +30,18 @@ function quorumProblems(nodes: readonly NamedNode[], spare: readonly NamedNode[]
   if (!first || members.length - lost.length > quorum) return [];
   const names = someOf(lost.map(({ name }) => name));
   const replace = spare[0]
-    ? `to replace it: shoal node promote ${spare[0].reference} --demote ${first.reference}`
-    : `to replace it: shoal node demote ${first.reference}, then add a host with \`shoal swarm join-token manager\``;
+    ? {
+        Text: `to replace ${first.name}`,
+        Command: `shoal node promote ${spare[0].reference} --demote ${first.reference}`,
+      }
+    : {
+        Text: `if ${first.name} is gone, demote it and then add another manager`,
+        Command: `shoal node demote ${first.reference}`,
+      };
   return [
     problemOf(theCluster, 'quorum-at-risk', {
       Cause: `the next lost manager ends the quorum: ${names} can’t be reached, and ${quorum} of the ${members.length} managers are needed for any change`,
-      Remedies: [`on ${first.name}: systemctl start shoald`, replace, 'until then, restart no other manager'],
+      Advice: [startRemedy(first.node), replace, { Text: 'until then, restart no other manager' }],
       sinceMs: Math.max(...lost.map(({ node }) => node.Private?.DownSince ?? changedAtMs(node))),
       isPlanned: lost.every(({ node }) => node.Status.RestartingUntil !== undefined),
     }),
@@ -46,31 +54,36 @@ function managerCountProblems(
   sinceMs: number,
 ): Problem[] {
   const managers = nodes.filter(({ node }) => node.Spec.Role === 'manager');
-  const advice = (Cause: string, remedy: string) => [
-    problemOf(theCluster, 'configuration', {
-      topic: 'managers',
-      Cause,
-      Remedies: [remedy],
-      sinceMs,
-    }),
+  const found = (Cause: string, ...Advice: Remedy[]) => [
+    problemOf(theCluster, 'configuration', { topic: 'managers', Cause, Advice, sinceMs }),
   ];
   if (managers.length === 1 && nodes.length >= 3) {
-    const names = spare.slice(0, 2).map(({ reference }) => reference);
-    return advice(
-      'there is one manager: if it fails, the cluster can no longer be changed',
-      names.length === 2
-        ? `shoal node promote ${names.join(' ')}`
-        : 'add two managers: `shoal swarm join-token manager`',
-    );
+    const cause = 'there is one manager: if it fails, the cluster can no longer be changed';
+    return found(cause, moreManagers('two managers', 2, spare));
   }
   if (managers.length === 0 || managers.length % 2 === 1) return [];
+  const cause = `there are ${managers.length} managers: they tolerate the loss of ${managers.length / 2 - 1}, the same as ${managers.length - 1} would`;
+  const demote = (Text: string, { reference }: NamedNode) => ({
+    Text,
+    Command: `shoal node demote ${reference}`,
+  });
   const lost = managers.find(isUnreachable);
-  const candidate = lost ? undefined : spare[0];
-  const other = lost ?? managers.find(({ node }) => !node.ManagerStatus?.Leader) ?? managers[0]!;
-  return advice(
-    `there are ${managers.length} managers: they tolerate the loss of ${managers.length / 2 - 1}, the same as ${managers.length - 1} would`,
-    candidate ? `shoal node promote ${candidate.reference}` : `shoal node demote ${other.reference}`,
-  );
+  if (lost) return found(cause, demote(`to do without ${lost.name}, which can’t be reached`, lost));
+  const follower = managers.find(({ node }) => !node.ManagerStatus?.Leader) ?? managers[0]!;
+  if (managers.length > 2) {
+    const fewer = demote(`to keep ${managers.length - 1} managers`, follower);
+    return found(cause, ...(spare.length > 0 ? [moreManagers('a manager', 1, spare)] : []), fewer);
+  }
+  // In a larger cluster, a single manager would be the next problem.
+  const single = nodes.length < 3 ? [demote('if you have no third host, keep one manager', follower)] : [];
+  return found(cause, moreManagers('a third manager', 1, spare), ...single);
+}
+
+function moreManagers(what: string, count: number, spare: readonly NamedNode[]): Remedy {
+  if (spare.length < count)
+    return readOnly(`add ${what}; to see how a new host joins`, 'shoal swarm join-token manager');
+  const names = spare.slice(0, count).map(({ reference }) => reference);
+  return { Text: `add ${what}`, Command: `shoal node promote ${names.join(' ')}` };
 }
 
 function versionProblems(nodes: readonly NamedNode[], sinceMs: number): Problem[] {
@@ -84,8 +97,10 @@ function versionProblems(nodes: readonly NamedNode[], sinceMs: number): Problem[
     problemOf(theCluster, 'configuration', {
       topic: 'versions',
       Cause: `nodes have different versions of Shoal: ${list.join('; ')}`,
-      Remedies: [
-        'finish the upgrade: install the newest version on all of them. Create a backup first, because there is no way back after the last manager (docs/upgrade.md)',
+      Advice: [
+        {
+          Text: 'finish the upgrade: install the newest version on all of them. Create a backup first, because there is no way back after the last manager (docs/upgrade.md)',
+        },
       ],
       sinceMs,
     }),

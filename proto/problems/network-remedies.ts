@@ -1,4 +1,5 @@
 /** The commands that give a host what its networks lack. Pure. */
+import type { Remedy } from '../api/problems.ts';
 import type { NetworkCause } from '../objects/node-labels.ts';
 
 const commands = new Map<string, string>([
@@ -27,12 +28,13 @@ export function networkRemedy(
   host: string,
   reason: string,
   reported: string | undefined,
-): string | undefined {
+): Remedy | undefined {
   const cause = reported ?? causeOfOlderAgent(reason) ?? '';
   if (cause === 'configured' || cause === 'other-daemon') return undefined;
   const command = commands.get(cause);
   // The daemon tests the kernel when it starts.
-  if (command) return `on ${host}: ${command} && systemctl restart shoald`;
-  if (cause === 'not-root') return `on ${host}: run shoald as root, or with --data-plane proxy`;
-  return `on ${host}: install a kernel and nftables that support it, and reboot`;
+  if (command)
+    return { Text: 'to add what it lacks', Command: `${command} && systemctl restart shoald`, Host: host };
+  if (cause === 'not-root') return { Text: `on ${host}: run shoald as root, or with --data-plane proxy` };
+  return { Text: `on ${host}: install a kernel and nftables that support it, and reboot` };
 }

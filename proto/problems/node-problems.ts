@@ -1,5 +1,5 @@
 /** Problems of one node, from what the managers have stored about it. Pure. */
-import type { Problem, ProblemKind } from '../api/problems.ts';
+import type { Problem, ProblemKind, Remedy } from '../api/problems.ts';
 import { nodeName } from '../objects/node.ts';
 import {
   dataPlaneCauseLabel,
@@ -11,16 +11,22 @@ import {
   engineUnavailableLabel,
 } from '../objects/node-labels.ts';
 import { formatDurationMs } from '../syntax/duration.ts';
-import { isOurs, type NamedNode } from './examined-nodes.ts';
+import { type ExaminedNode, isOurs, type NamedNode } from './examined-nodes.ts';
 import { networkRemedy } from './network-remedies.ts';
 import { changedAtMs, type Details, problemOf } from './problem.ts';
+import { readOnly } from './remedies.ts';
 
 /** The oldest engine that is tested. */
 const oldestEngine = [20, 10] as const;
 /** A refused daemon asks again only when it restarts, so the managers can't tell when its host is gone. */
 const duplicateShownMs = 3_600_000;
 
-type Found = readonly [Kind: ProblemKind, Cause: string, Remedies: string[], rest?: Partial<Details>];
+export const pruneRemedy: Remedy = {
+  Text: 'to remove unused untagged images',
+  Command: 'shoal doctor --fix',
+};
+
+type Found = readonly [Kind: ProblemKind, Cause: string, Advice: Remedy[], rest?: Partial<Details>];
 
 /** `all` includes the node itself. */
 export function nodeProblems(named: NamedNode, all: readonly NamedNode[], nowMs: number): Problem[] {
@@ -29,25 +35,40 @@ export function nodeProblems(named: NamedNode, all: readonly NamedNode[], nowMs:
     node.Status.State === 'down'
       ? [down(named)]
       : [...reachability(named), ...host(named), ...networks(named)];
-  return [...duplicate(named, all, nowMs), ...found].map(([Kind, Cause, Remedies, rest]) =>
+  return [...duplicate(named, all, nowMs), ...found].map(([Kind, Cause, Advice, rest]) =>
     problemOf({ Type: 'node', ID: node.ID, Name: name }, Kind, {
       Cause,
-      Remedies,
+      Advice,
       sinceMs: changedAtMs(node),
       ...rest,
     }),
   );
 }
 
+export function startRemedy(node: ExaminedNode): Remedy {
+  const Host = nodeName(node);
+  return {
+    Text: `start ${Host}; if only its daemon is stopped`,
+    Command: `systemctl start ${isOurs(node) ? 'shoald' : 'docker'}`,
+    Host,
+  };
+}
+
 function down({ node, reference }: NamedNode): Found {
-  const { Status, ManagerStatus, Private } = node;
+  const { Status, Spec, Private } = node;
   const since = { sinceMs: Private?.DownSince ?? changedAtMs(node) };
-  const remove = `shoal node rm ${reference}`;
-  if (Status.HasLeft) return ['node-down', Status.Message ?? 'it has left the swarm', [remove], since];
+  const remove = `${Spec.Role === 'manager' ? `shoal node demote ${reference} && ` : ''}shoal node rm ${reference}`;
+  if (Status.HasLeft)
+    return [
+      'node-down',
+      Status.Message ?? 'it has left the swarm',
+      [{ Text: 'to remove it', Command: remove }],
+      since,
+    ];
   const remedies = [
-    `on ${nodeName(node)}: systemctl start ${isOurs(node) ? 'shoald' : 'docker'}`,
-    'if it is running: check its clock, and let it reach the managers’ port (2377/tcp by default)',
-    `if it is gone: ${ManagerStatus ? `shoal node demote ${reference} && ` : ''}${remove}`,
+    startRemedy(node),
+    { Text: 'if it is running: check its clock, and let it reach the managers’ port (2377/tcp by default)' },
+    { Text: 'if it is gone', Command: remove },
   ];
   return ['node-down', `it is down${Status.Message ? `: ${Status.Message}` : ''}`, remedies, since];
 }
@@ -56,18 +77,21 @@ function reachability({ node }: NamedNode): Found[] {
   const { Status, ManagerStatus } = node;
   const host = nodeName(node);
   if (Status.RestartingUntil !== undefined) {
-    const remedy = `if it does not come back, on ${host}: systemctl status shoald`;
+    const remedy = readOnly('if it does not come back', 'systemctl status shoald', host);
     return [['node-down', Status.Message ?? 'its daemon restarts', [remedy], { isPlanned: true }]];
   }
   if (!ManagerStatus || ManagerStatus.Reachability === 'reachable') return [];
-  const remedy = `run "shoal info" on ${host}, which may be stopped or locked, and allow 2377/tcp between managers`;
+  const remedies = [
+    readOnly('to see whether it is stopped or locked', 'shoal info', host),
+    { Text: 'allow 2377/tcp between managers' },
+  ];
   // A manager that has failed is first unreachable and then down, which is one problem.
   const topic = 'node-down';
   return [
     [
       'manager-unreachable',
       ManagerStatus.Problem ?? 'the other managers can’t reach it',
-      [remedy],
+      remedies,
       { topic },
     ],
   ];
@@ -76,34 +100,38 @@ function reachability({ node }: NamedNode): Found[] {
 function host({ node, reference }: NamedNode): Found[] {
   const { Description, ClockAheadMs, Private, Spec } = node;
   const { EngineVersion, Labels = {} } = Description.Engine;
-  const on = `on ${nodeName(node)}`;
+  const Host = nodeName(node);
   const found: Found[] = [];
   if (ClockAheadMs !== undefined) {
     const difference = `${formatDurationMs(Math.abs(ClockAheadMs))} ${ClockAheadMs > 0 ? 'ahead of' : 'behind'}`;
     found.push([
       'clock',
       `its clock is ${difference} the leader’s`,
-      ['timedatectl set-ntp true, on both hosts'],
+      [
+        {
+          Text: 'synchronize the clock of the leader and of this node',
+          Command: 'timedatectl set-ntp true',
+          Host,
+        },
+      ],
     ]);
   }
   const [silence, disk] = [Labels[engineUnavailableLabel], Labels[engineDiskLabel]];
   if (silence) {
     const since = { sinceMs: Private?.EngineDownSince ?? changedAtMs(node) };
-    const remedy = `${on}: systemctl restart docker`;
+    const remedy = { Text: 'to restart the engine', Command: 'systemctl restart docker', Host };
     found.push(['engine', `its container engine does not answer: ${silence}`, [remedy], since]);
   }
   if (disk) {
-    const remedies = [`${on}: docker system df`, 'to remove unused untagged images: shoal doctor --fix'];
+    const remedies = [readOnly('to see what fills it', 'docker system df', Host), pruneRemedy];
     found.push(['disk-full', disk, remedies, { Fix: { action: 'prune-images', nodeId: node.ID } }]);
   }
   if (isOutdated(EngineVersion)) {
     const cause = `its Docker Engine is ${EngineVersion}; the oldest supported version is ${oldestEngine.join('.')}`;
-    const remedies = [
-      `shoal node update --availability drain ${reference}`,
-      `${on}: apt-get install --only-upgrade docker-ce (or docker.io)`,
-      `shoal node update --availability ${Spec.Availability} ${reference}`,
-    ];
-    found.push(['configuration', cause, remedies, { topic: 'engine-version' }]);
+    const update = (availability: string) =>
+      `"shoal node update --availability ${availability} ${reference}"`;
+    const Text = `run ${update('drain')}, upgrade the package docker-ce or docker.io on ${Host}, then run ${update(Spec.Availability)}`;
+    found.push(['configuration', cause, [{ Text }], { topic: 'engine-version' }]);
   }
   return found;
 }
@@ -131,7 +159,7 @@ function networks({ node, reference }: NamedNode): Found[] {
     ...lacking('encryption', unencrypted && `no encrypted networks: ${unencrypted}`, encryptionCauseLabel),
     ...(node.Problems ?? []).map(({ Message, NetworkID, ServiceID, Port, Since }): Found => {
       const topic = ['network', NetworkID, ServiceID, Port].filter(Boolean).join('/');
-      const remedy = `shoal node inspect --pretty ${reference}`;
+      const remedy = readOnly('to see the state of its networks', `shoal node inspect --pretty ${reference}`);
       return ['network', Message, [remedy], { topic, sinceMs: Date.parse(Since) }];
     }),
   ];
@@ -146,8 +174,10 @@ function duplicate({ node }: NamedNode, all: readonly NamedNode[], nowMs: number
   const leave = `shoal swarm leave${node.Spec.Role === 'manager' ? ' --force' : ''}`;
   const cause = `two hosts have the same node id: ${node.Status.Addr} runs as this node, and ${Addr} was refused at ${RefusedAt}`;
   const remedies = [
-    `if ${Addr} is the copy, on it: ${leave}, then join it again`,
-    `if ${node.Status.Addr} is the copy: stop shoald there and delete its data directory, then on ${Addr}: systemctl restart shoald`,
+    { Text: `if ${Addr} is the copy, on it: ${leave}, then join it again` },
+    {
+      Text: `if ${node.Status.Addr} is the copy: stop shoald there and delete its data directory, then on ${Addr}: systemctl restart shoald`,
+    },
   ];
   return [['configuration', cause, remedies, { topic: 'duplicate', sinceMs }]];
 }

@@ -1,9 +1,10 @@
 /** What all rules for problems share. Pure. */
 import type { Problem, ProblemKind, ProblemObject } from '../api/problems.ts';
+import { advised } from './remedies.ts';
 
 export const theCluster: ProblemObject = { Type: 'cluster', ID: '', Name: '' };
 
-export interface Details extends Pick<Problem, 'Cause' | 'Remedies'> {
+export interface Details extends Pick<Problem, 'Cause' | 'Advice'> {
   /** Tells the object's problems apart; its kind when absent. */
   readonly topic?: string;
   /** Where the state has no start time: one since which it has certainly lasted, such as the object's last change. */
@@ -14,14 +15,14 @@ export interface Details extends Pick<Problem, 'Cause' | 'Remedies'> {
 }
 
 export function problemOf(object: ProblemObject, Kind: ProblemKind, details: Details): Problem {
-  const { topic = Kind, Cause, sinceMs, Remedies, isPlanned, TaskID, Fix } = details;
+  const { topic = Kind, Cause, sinceMs, Advice, isPlanned, TaskID, Fix } = details;
   return {
     ID: [object.Type, object.ID || object.Name, topic].filter(Boolean).join('/'),
     Kind,
     Object: object,
     Cause,
     Since: new Date(Number.isFinite(sinceMs) ? sinceMs : 0).toISOString(),
-    Remedies,
+    ...advised(Advice),
     ...(isPlanned && { IsPlanned: true }),
     ...(TaskID && { TaskID }),
     ...(Fix && { Fix }),

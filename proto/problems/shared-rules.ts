@@ -2,13 +2,14 @@
  * The rules that need only what the API of 0.2.0 returns. Managers use them for their list of problems, and
  * `shoal doctor` for a daemon that has no such list. Pure.
  */
-import type { Problem, ProblemObject } from '../api/problems.ts';
+import type { Problem, ProblemObject, Remedy } from '../api/problems.ts';
 import type { Service } from '../objects/objects.ts';
 import { formatDurationMs } from '../syntax/duration.ts';
 import { clusterProblems } from './cluster-problems.ts';
 import { type ExaminedNode, namedNodes } from './examined-nodes.ts';
 import { nodeProblems } from './node-problems.ts';
 import { changedAtMs, problemOf } from './problem.ts';
+import { readOnly } from './remedies.ts';
 import { type ExaminedNetwork, subnetProblems } from './subnet-problems.ts';
 
 const dayMs = 24 * 3_600_000;
@@ -43,7 +44,10 @@ function userProblems({ Name, ExpiresAt }: ExaminedUser, nowMs: number): Problem
   return [
     problemOf({ Type: 'user', ID: '', Name }, 'certificate', {
       Cause: `its certificate ${expiryOf(expiresMs - nowMs)}`,
-      Remedies: [`shoal user renew ${Name}`, `if it is no longer needed: shoal user rm ${Name}`],
+      Advice: [
+        { Text: 'to issue a new certificate', Command: `shoal user renew ${Name}` },
+        { Text: 'if it is no longer needed', Command: `shoal user rm ${Name}` },
+      ],
       sinceMs: expiresMs - userWarningMs,
     }),
   ];
@@ -62,15 +66,19 @@ export function serviceObject({ ID, Spec }: Pick<Service, 'ID' | 'Spec'>): Probl
   return { Type: 'service', ID, Name: Spec.Name };
 }
 
+export function whyRemedy(service: string, Text = 'to see the history of its tasks'): Remedy {
+  return readOnly(Text, `shoal service why ${service}`);
+}
+
 export function pausedUpdate(service: Omit<Service, 'Private'>): Problem | undefined {
   const { Spec, PreviousSpec, UpdateStatus } = service;
   if (UpdateStatus?.State !== 'paused' && UpdateStatus?.State !== 'rollback_paused') return undefined;
   const canGoBack = PreviousSpec !== undefined && UpdateStatus.State === 'paused';
   return problemOf(serviceObject(service), 'update-stuck', {
     Cause: UpdateStatus.Message,
-    Remedies: [
-      `shoal service why ${Spec.Name}`,
-      ...(canGoBack ? [`to go back: shoal service rollback ${Spec.Name}`] : []),
+    Advice: [
+      whyRemedy(Spec.Name),
+      ...(canGoBack ? [{ Text: 'to go back', Command: `shoal service rollback ${Spec.Name}` }] : []),
     ],
     sinceMs: changedAtMs(service),
   });

@@ -36,7 +36,7 @@ export function subnetProblems(
     return problemOf({ Type: 'network', ID, Name }, 'network', {
       topic: formatSubnet(subnet),
       Cause: `on ${first.name}, its subnet ${formatSubnet(subnet)} ${first.overlap.what}${more}`,
-      Remedies: subnetRemedy(Name, isIngress).split('\n'),
+      Advice: [{ Text: subnetRemedy(Name, isIngress) }],
       sinceMs,
     });
   });

@@ -3,6 +3,7 @@
 import type { Command } from 'commander';
 import type { Problem } from '../../../proto/api/problems.ts';
 import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
+import { adviceOf, remedyLine } from '../../../proto/problems/remedies.ts';
 import type { ListedRoute } from '../../../proto/routes/listing.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
 import type { Context } from '../../client/command-context.ts';
@@ -90,7 +91,10 @@ function printRoutes(routes: readonly ListedRoute[], problems: readonly Problem[
 }
 
 function withoutWhy(problem: Problem): Problem {
-  return { ...problem, Remedies: problem.Remedies.filter((line) => !line.includes('shoal service why')) };
+  return {
+    ...problem,
+    Advice: adviceOf(problem).filter((one) => !remedyLine(one).includes('shoal service why')),
+  };
 }
 
 async function printLastLines(context: Context, taskId: string): Promise<void> {

@@ -1,6 +1,7 @@
 /** shoal volume ls and inspect. */
 import type { Command } from 'commander';
 import { type InspectedVolume, type ListedVolume, stateText, userName } from '../../../proto/api/volumes.ts';
+import { adviceOf, remedyLine } from '../../../proto/problems/remedies.ts';
 import { type Context, collect, filterQuery, listOptions } from '../../client/command-context.ts';
 import { type InspectFlags, inspect, inspectOptions } from '../../output/inspect.ts';
 import { type Column, type ListOptions, printList, printNote } from '../../output/output.ts';
@@ -75,7 +76,11 @@ function pretty(volume: InspectedVolume, nowMs: number): string {
     Stack,
     Node,
     State: stateText(volume),
-    Problem: Problem && [Problem.Message, ...Problem.Remedies].join(`\n${' '.repeat(labelWidth)}→ `),
+    Problem:
+      Problem &&
+      [Problem.Message, ...adviceOf(Problem).map((one) => remedyLine(one, nowMs))].join(
+        `\n${' '.repeat(labelWidth)}→ `,
+      ),
     Users: users.join(', ') || 'none',
     'Placed with': PlacedWith.join(', '),
     'Last backup': backupText(volume, nowMs),

@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { environmentEdit } from '../../../cli/dashboard/page/actions/environment-edit.ts';
 import { changeLines } from '../../../cli/dashboard/page/data/change-text.ts';
 import { logParser } from '../../../cli/dashboard/page/data/log-lines.ts';
-import { cutOff, shellLine, splitRemedy, withLocalTimes } from '../../../cli/dashboard/page/data/text.ts';
+import { cutOff, shellLine, withLocalTimes } from '../../../cli/dashboard/page/data/text.ts';
 import { splitWords } from '../../../proto/syntax/command-line.ts';
 
 describe('dashboard: texts of the page', () => {
@@ -69,22 +69,6 @@ describe('dashboard: texts of the page', () => {
   it('never leaves out just one item', () => {
     assert.deepEqual(cutOff([1, 2, 3], 2), [[1, 2, 3], 0]);
     assert.deepEqual(cutOff([1, 2, 3, 4], 2), [[1, 2], 2]);
-  });
-
-  it('finds the command in a remedy', () => {
-    for (const [remedy, ...parts] of [
-      ['shoal service why web', '', 'shoal service why web', ''],
-      ['on h1: systemctl start shoald', 'on h1:', 'systemctl start shoald', ''],
-      [
-        'on h1: apt-get install docker-ce (or docker.io)',
-        'on h1:',
-        'apt-get install docker-ce',
-        '(or docker.io)',
-      ],
-      ['timedatectl set-ntp true, on both hosts', '', 'timedatectl set-ntp true', 'on both hosts'],
-      ['if it is running: check its clock', 'if it is running: check its clock', '', ''],
-    ])
-      assert.deepEqual(splitRemedy(remedy!), parts);
   });
 
   it('reads logs with and without frames, wherever the chunks end', () => {

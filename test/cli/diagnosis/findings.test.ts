@@ -69,15 +69,28 @@ describe('shoal doctor', () => {
     const workers = [node('w1', 'worker'), node('w2', 'worker')];
     assert.match(
       told([...managers(1), ...workers])[0]!,
-      /^cluster: there is one manager.* → shoal node promote w1 w2$/,
+      /^cluster: there is one manager.* → add two managers: shoal node promote w1 w2$/,
     );
     assert.match(
       told([...managers(2), ...workers])[0]!,
-      /2 managers: they tolerate the loss of 0.* → shoal node promote w1$/,
+      /2 managers: they tolerate the loss of 0.* → add a third manager: shoal node promote w1$/,
     );
     assert.match(
       told(managers(4))[0]!,
-      /tolerate the loss of 1, the same as 3 would → shoal node demote m1$/,
+      /tolerate the loss of 1, the same as 3 would → to keep 3 managers: shoal node demote m1$/,
+    );
+  });
+
+  it('advises a third manager, and a single one only where that is no problem', () => {
+    const [pair] = told(managers(2));
+    assert.match(
+      pair!,
+      /→ add a third manager; .*: shoal swarm join-token manager\nif you have no third host.* demote m\d$/,
+    );
+    const down = node('w1', 'worker', (one) => ({ ...one, Status: { ...one.Status, State: 'down' } }));
+    assert.match(
+      told([...managers(2), down])[0]!,
+      /→ add a third manager; .*: shoal swarm join-token manager$/,
     );
   });
 
@@ -92,7 +105,7 @@ describe('shoal doctor', () => {
           ...one,
           Status: { ...one.Status, State: 'down', Message: 'it has left the swarm', HasLeft: true },
         }),
-        /^w1: it has left the swarm → shoal node rm w1$/,
+        /^w1: it has left the swarm → to remove it: shoal node rm w1$/,
       ],
       [
         (one) => ({
@@ -106,19 +119,22 @@ describe('shoal doctor', () => {
         }),
         /^w1: its daemon restarts → .* systemctl status shoald$/,
       ],
-      [(one) => ({ ...one, ClockAheadMs: -90_000 }), /clock is 1m30s behind the leader’s → timedatectl/],
+      [
+        (one) => ({ ...one, ClockAheadMs: -90_000 }),
+        /clock is 1m30s behind the leader’s → .*, on w1: timedatectl/,
+      ],
       [
         withLabel('shoal.engine.unavailable', 'ECONNREFUSED'),
-        /engine does not answer: ECONNREFUSED → on w1: systemctl/,
+        /engine does not answer: ECONNREFUSED → .*, on w1: systemctl/,
       ],
       [
         withLabel('shoal.dataplane.limits', 'the kernel lacks br_netfilter'),
-        /lacks br_netfilter → on w1: modprobe br_netfilter/,
+        /lacks br_netfilter → .*, on w1: modprobe br_netfilter/,
       ],
       [withLabel('shoal.dataplane.missing', 'no vxlan'), /^w1: no networks between hosts: no vxlan/],
       [
         withLabel('shoal.engine.disk', 'the disk of /d is more than 90 % full'),
-        /90 % full → on w1: docker system df/,
+        /90 % full → .*, on w1: docker system df/,
       ],
       [
         withLabel('shoal.version', '0.1.0'),
@@ -162,7 +178,10 @@ describe('shoal doctor', () => {
       (cause: string): Change =>
       (one) =>
         withLabel('shoal.dataplane.cause', cause)(withLabel('shoal.dataplane.missing', 'any text')(one));
-    assert.match(told([node('m1', 'manager', lacking('vxlan'))]).join(), /any text → on m1: modprobe vxlan/);
+    assert.match(
+      told([node('m1', 'manager', lacking('vxlan'))]).join(),
+      /any text → .*, on m1: modprobe vxlan/,
+    );
     assert.deepEqual(told([node('m1', 'manager', lacking('configured'))]), []);
   });
 
@@ -183,7 +202,7 @@ describe('shoal doctor', () => {
       [[disk(0.9, 0, true)], /90 % full → .*--fix\n.*--cleanup-after/],
       [[disk(0.1, 0.99, false)], /99 % of its inodes → .*du -xh --inodes.*$/],
       [[{ UnmeasuredDisk: '/d' }], /^m1: --cleanup-min-free has no effect: .* of \/d → .* -v \/d:\/d:ro/],
-      [[daysLeft(10)], /expires in 10 days .* → shoal doctor --fix/],
+      [[daysLeft(10)], /expires in 10 days .* → to renew it: shoal doctor --fix/],
       [[daysLeft(-3)], /expired 3 days ago/],
       [[{ Error: 'no answer' }], /^m1: its host could not be checked: no answer/],
     ];
@@ -202,14 +221,13 @@ describe('shoal doctor', () => {
       /^cluster: the next lost manager ends the quorum: m3 can’t be reached, and 2 of the 3/,
     );
     assert.equal(told([...managers(4), node('m5', 'manager', lost)]).length, 1);
-    assert.match(
-      unreachable!,
-      /^m3: .*can’t reach it → run "shoal info" on m3, .* locked, and allow 2377\/tcp/,
-    );
+    assert.match(unreachable!, /^m3: .*can’t reach it → .* locked, on m3: shoal info\nallow 2377\/tcp/);
     const paused = {
       Spec: { Name: 'web' },
       UpdateStatus: { State: 'paused', Message: 'update paused' },
     } as unknown as Service;
-    assert.deepEqual(told(managers(3), [paused]), ['service web: update paused → shoal service why web']);
+    assert.deepEqual(told(managers(3), [paused]), [
+      'service web: update paused → to see the history of its tasks: shoal service why web',
+    ]);
   });
 });

@@ -48,11 +48,11 @@ describe('routes in doctor and metrics', () => {
     assert.equal(found({}, []), '');
     assert.match(
       found({ HasUfw: true, PortsWithoutRule: [80, 443] }, []),
-      /^h1: it serves routes, but its firewall closes 80\/tcp and 443\/tcp\non h1: ufw allow 80\/tcp && ufw allow 443\/tcp\n[^\n]+$/,
+      /^h1: it serves routes, but its firewall closes 80\/tcp and 443\/tcp\nto open 80\/tcp and 443\/tcp, on h1: ufw allow 80\/tcp && ufw allow 443\/tcp\n[^\n]+$/,
     );
     assert.match(
       found({ DroppingChains: [chain] }, [443]),
-      /another node can’t reach 443\/tcp\non h1: nft 'insert rule inet filter input tcp dport 443 accept'\n/,
+      /another node can’t reach 443\/tcp\nto open 443\/tcp, on h1: nft 'insert rule inet filter input tcp dport 443 accept'\n/,
     );
     assert.match(
       found({ Firewalld: { Bridges: [], HasTunnels: false } }, [80]),

@@ -45,11 +45,16 @@ describe('lab: doctor and the firewalls of Debian 13', function () {
       for (const [at, pattern] of expected.entries()) assert.match(lines[at]!, pattern);
       return findings;
     });
-    for (const { remedy } of found) await h2.shell(/^on h2: (.*)/.exec(remedy)?.[1] ?? assert.fail(remedy));
+    for (const { advice } of found) {
+      assert.equal(advice[0]!.Host, 'h2');
+      await h2.shell(advice[0]!.Command!);
+    }
   }
 
   const closedPorts = (command: string) =>
-    [4789, 51840, 51841].map((port) => new RegExp(`^h2: ${port}/udp .* → on h2: ${command}`));
+    [4789, 51840, 51841].map(
+      (port) => new RegExp(`^h2: ${port}/udp .* → to open the port, on h2: ${command}`),
+    );
 
   it('prints the commands of ufw for the closed ports', async () => {
     await h2.shell('ufw --force enable');
@@ -60,7 +65,9 @@ describe('lab: doctor and the firewalls of Debian 13', function () {
 
   it('finds the NAT rules that a restart of nftables has removed', async () => {
     await h2.shell('systemctl restart nftables');
-    await repair(/^h2: .* NAT rules for secret are missing.* → on h2: systemctl restart docker/);
+    await repair(
+      /^h2: .* NAT rules for secret are missing.* → to create them again, on h2: systemctl restart docker/,
+    );
     await repair();
   });
 

@@ -55,9 +55,10 @@ describe('lab: diagnosis of firewalls', function () {
   async function repair(...expected: RegExp[]): Promise<void> {
     const found = await findings();
     assert.equal(found.length, expected.length, JSON.stringify(found, undefined, 2));
-    for (const [at, { where, what, remedy }] of found.entries()) {
+    for (const [at, { where, what, advice }] of found.entries()) {
       assert.match(`${where}: ${what}`, expected[at]!);
-      await onH2(/^on h2: (.*)/.exec(remedy)?.[1] ?? assert.fail(remedy));
+      assert.equal(advice[0]!.Host, 'h2');
+      await onH2(advice[0]!.Command!);
     }
   }
 
@@ -158,7 +159,7 @@ describe('lab: diagnosis of firewalls', function () {
         `${found?.where}: ${found?.what}`,
         /^h2: .* the engine’s NAT rules for .*plain.* are missing/,
       );
-      assert.match(found?.remedy ?? '', /^on h2: systemctl restart docker$/m);
+      assert.match(found?.remedy ?? '', /^to create them again, on h2: systemctl restart docker$/m);
       return true;
     });
     await lab.script('crash', 'h2');

@@ -50,12 +50,12 @@ describe('lab: shoal doctor', function () {
     });
   }
 
-  /** Runs the first line of each remedy as it is printed. */
+  /** Runs the command of each finding's first remedy. */
   async function follow(findings: readonly Finding[]): Promise<void> {
-    for (const { remedy } of findings) {
-      const [, number, command = ''] = /^(?:on h(\d): )?(.*)/.exec(remedy)!;
-      if (number) await lab.host(Number(number)).exec('sh', '-c', command);
-      else await h1.shoal(...command.split(' ').slice(1));
+    for (const { advice } of findings) {
+      const { Host, Command = assert.fail('no command') } = advice[0]!;
+      if (Host) await lab.host(Number(Host.slice(1))).exec('sh', '-c', Command);
+      else await h1.shoal(...Command.split(' ').slice(1));
     }
   }
 
@@ -78,7 +78,9 @@ describe('lab: shoal doctor', function () {
     await restart(h1, { environment: ownClock(h1) });
 
     await follow(
-      await finds([/^cluster: the root certificate expires in 30 days → shoal swarm ca --rotate$/]),
+      await finds([
+        /^cluster: the root certificate expires in 30 days → to replace it: shoal swarm ca --rotate$/,
+      ]),
     );
     await finds([]);
     await h1.shoal('swarm', 'leave', '--force');
@@ -96,18 +98,22 @@ describe('lab: shoal doctor', function () {
     const { stdout } = await h1.shoal('doctor').catch((error) => error);
     assert.match(
       stdout,
-      /^h2: its certificate expires in \dm.* not been renewed\n {4}→ shoal doctor --fix$/m,
+      /^h2: its certificate expires in \dm.* not been renewed\n {4}→ to renew it: shoal doctor --fix$/m,
     );
     const fixed = await h1.shoal('doctor', '--fix').catch((error) => error);
     assert.match(fixed.stderr, /h2: renewing its certificate/);
-    await finds([/^h2: its clock is 5[12]m.* behind the cluster’s → on h2: timedatectl set-ntp true$/]);
+    await finds([
+      /^h2: its clock is 5[12]m.* behind the cluster’s → to synchronize it, on h2: timedatectl set-ntp true$/,
+    ]);
     setClock(h1, '+0');
     await finds([]);
   });
 
   it('finds a user’s certificate that expires', async () => {
     await h1.shoal('user', 'create', 'ci', '--role', 'view', '--expiry', '72h', '-o', `${h1.dataDir}.first`);
-    await finds([/^user ci: its certificate expires in 3 days → shoal user renew ci$/m]);
+    await finds([
+      /^user ci: its certificate expires in 3 days → to issue a new certificate: shoal user renew ci$/m,
+    ]);
     await h1.shoal('user', 'renew', 'ci', '-o', `${h1.dataDir}.second`);
     await finds([]);
   });
@@ -118,8 +124,8 @@ describe('lab: shoal doctor', function () {
     try {
       await restart(h2, { environment: withoutVxlan(h2), flags: ['--engine', `unix://${socket}`] });
       await finds([
-        /^h2: its Docker Engine is 19\..*on h2: apt-get install/s,
-        /^h2: .*can't create vxlan.* → on h2: modprobe vxlan && systemctl restart shoald$/s,
+        /^h2: its Docker Engine is 19\..*upgrade the package docker-ce or docker.io on h2/s,
+        /^h2: .*can't create vxlan.* → to add what it lacks, on h2: modprobe vxlan && systemctl restart shoald$/s,
       ]);
     } finally {
       await restart(h2);
@@ -144,7 +150,9 @@ describe('lab: shoal doctor', function () {
     await h3.startShoald();
     await h3.shoal(...(await joinArguments()));
     await h1.shoal('node', 'promote', 'h2');
-    await follow(await finds([/^cluster: there are 2 managers.* → shoal node promote h3$/]));
+    await follow(
+      await finds([/^cluster: there are 2 managers.* → add a third manager: shoal node promote h3$/]),
+    );
     await finds([], h3);
   });
 

@@ -7,6 +7,7 @@ import { newMeta } from '../../../manager/model/change.ts';
 import type { Webhook } from '../../../manager/model/kinds/webhooks.ts';
 import type { Problem } from '../../../proto/api/problems.ts';
 import { asId, type WebhookId } from '../../../proto/objects/ids.ts';
+import { advised } from '../../../proto/problems/remedies.ts';
 
 export function testProblem(name: string, fields: Partial<Problem> = {}): Problem {
   return {
@@ -15,7 +16,7 @@ export function testProblem(name: string, fields: Partial<Problem> = {}): Proble
     Object: { Type: 'service', ID: name, Name: name },
     Cause: '0 of 3 replicas are running',
     Since: '2026-01-01T00:00:00.000Z',
-    Remedies: [`shoal why ${name}`],
+    ...advised([{ Text: 'to see why', Command: `shoal why ${name}` }]),
     ...fields,
   };
 }

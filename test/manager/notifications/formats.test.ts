@@ -28,7 +28,7 @@ describe('notifications: formats', () => {
     const title = 'Shoal: problem of service web began, problem of service db ended';
     const text = `Problem: service web: 0 of 3 replicas are running
 Since 2026-01-01 00:00:00 UTC
-→ shoal why web
+→ to see why: shoal why web
 
 Ended: service db: 0 of 3 replicas are running (began 2026-01-01 00:00:00 UTC)
 
@@ -68,11 +68,13 @@ Sent by manager h1 of cluster c1.`;
       ...['\r\nActions: view, Open, https://a.example', '\n→ rm -rf', '=?UTF-8?B?YQ==?=', '\u202e', '\0'],
     );
     const text = fc.array(piece, { maxLength: 40, size: 'max' }).map((pieces) => pieces.join(''));
-    const problem = fc
-      .tuple(text, text, text)
-      .map(([Name, Cause, remedy]) =>
-        testProblem('p', { Object: { Type: 'node', ID: 'n', Name }, Cause, Remedies: [remedy] }),
-      );
+    const problem = fc.tuple(text, text, text).map(([Name, Cause, remedy]) =>
+      testProblem('p', {
+        Object: { Type: 'node', ID: 'n', Name },
+        Cause,
+        Advice: [{ Text: remedy, Command: remedy }],
+      }),
+    );
     fc.assert(
       fc.property(
         fc.array(problem, { minLength: 1 }),

@@ -272,7 +272,7 @@ describe('notifications: managers', function () {
     assert.match(Cause, /can't reach node1 \(10.0.0.1:2377\), node2 \(10.0.0.2:2377\), and 2 of 3/);
     assert.match(
       Remedies.join(),
-      /shoal info.*only if they are permanently lost.*--force-new-cluster" on node3/,
+      /shoal info.*only if they are permanently lost, on node3: shoal swarm init --force-new-cluster/,
     );
     assert.deepEqual(news(), ['+node/node3/no-quorum']);
     group.kill(third);

@@ -97,7 +97,7 @@ describe('the list of problems', () => {
         'missing-replicas',
         '0 of 3 replicas run: no suitable node',
         began,
-        ['shoal service why web'],
+        ['to see the history of its tasks: shoal service why web'],
         undefined,
       ],
     );

@@ -79,12 +79,3 @@ export function withLocalTimes(text: string, nowMs: number): string {
     Number.isNaN(Date.parse(at)) ? at : localTime(at, nowMs),
   );
 }
-
-const remedyWithCommand =
-  /^(.*?: )??((?:shoal|docker|sudo|systemctl|journalctl|timedatectl|apt-get|modprobe|sysctl|ufw|firewall-cmd)(?: .*?)?)(?:(?:[,;.] | (?=\())(.*))?$/;
-
-/** A remedy is a sentence, a command, or a command between words: `on h1: systemctl start shoald, then wait`. */
-export function splitRemedy(remedy: string): [before: string, command: string, after: string] {
-  const [, before = '', command, after = ''] = remedyWithCommand.exec(remedy) ?? [];
-  return command ? [before.trim(), command, after] : [remedy, '', ''];
-}

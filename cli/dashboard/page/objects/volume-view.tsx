@@ -14,7 +14,7 @@ import { problems } from '../data/problems.ts';
 import { href } from '../data/route.ts';
 import { formatBytes } from '../data/text.ts';
 import { Facts, Heading, Problem, Time } from '../parts/elements.tsx';
-import { ProblemList } from '../parts/problem-list.tsx';
+import { AdviceList, ProblemList } from '../parts/problem-list.tsx';
 import { Table, timeColumn } from '../parts/table.tsx';
 import { actionColumn } from './forms.tsx';
 import { useLoaded } from './loading.ts';
@@ -112,8 +112,11 @@ function Details({ volume, mayChange }: { volume: InspectedVolume; mayChange: bo
         )}
       </Heading>
       <ProblemList problems={listed} />
-      {!listed.some(({ Kind }) => Kind === 'volume') && (
-        <Problem text={problem && [problem.Message, ...problem.Remedies].join('\n')} />
+      {problem && !listed.some(({ Kind }) => Kind === 'volume') && (
+        <>
+          <Problem text={problem.Message} />
+          <AdviceList of={problem} />
+        </>
       )}
       {Operation && <Progress name={Name} operation={Operation} mayChange={mayChange} />}
       {!Operation && Outcome && (

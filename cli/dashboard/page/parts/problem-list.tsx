@@ -1,10 +1,17 @@
 /** Problems with their causes and remedies. */
 import { useState } from 'preact/hooks';
-import { objectText, type Problem, type ProblemObject } from '../../../../proto/api/problems.ts';
+import {
+  type Advised,
+  objectText,
+  type Problem,
+  type ProblemObject,
+} from '../../../../proto/api/problems.ts';
+import { adviceOf, remedyLine, remedySentence } from '../../../../proto/problems/remedies.ts';
+import { now } from '../data/clock.ts';
 import { problemHealth } from '../data/health.ts';
 import { byUrgency } from '../data/problems.ts';
 import { href } from '../data/route.ts';
-import { cutOff, formatCount, splitRemedy } from '../data/text.ts';
+import { cutOff, formatCount } from '../data/text.ts';
 import { Badge, CommandLine, readable, Time } from './elements.tsx';
 
 const mostAtFirst = 4;
@@ -41,7 +48,7 @@ export function ProblemList({ problems }: { problems: readonly Problem[] }) {
 }
 
 function Item(problem: Problem) {
-  const { Object: object, Cause, Since, Remedies, TaskID } = problem;
+  const { Object: object, Cause, Since, TaskID } = problem;
   return (
     <li>
       <div class="toolbar">
@@ -53,15 +60,23 @@ function Item(problem: Problem) {
         {TaskID && <a href={href('tasks', TaskID, 'logs')}>Logs</a>}
       </div>
       <p>{readable(Cause)}</p>
-      <div class="toolbar">
-        {Remedies.map(splitRemedy).map(([before, command, after]) => (
-          <div key={before + command} class="remedy">
-            {before && <small>{readable(before)}</small>}
-            {command && <CommandLine line={command} />}
-            {after && <small>{after}</small>}
-          </div>
-        ))}
-      </div>
+      <AdviceList of={problem} />
     </li>
+  );
+}
+
+export function AdviceList({ of }: { of: Advised }) {
+  return (
+    <div class="toolbar">
+      {adviceOf(of).map((remedy) => (
+        <div key={remedyLine(remedy)} class="remedy">
+          <small>
+            {readable(remedySentence(remedy, remedy.DataFrom ? now.value : undefined))}
+            {remedy.Command && ':'}
+          </small>
+          {remedy.Command && <CommandLine line={remedy.Command} />}
+        </div>
+      ))}
+    </div>
   );
 }
