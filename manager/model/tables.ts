@@ -6,7 +6,7 @@ import { image } from './kinds/images.ts';
 import type { StoredKind, TableIndex } from './kinds/kind.ts';
 import { revision, service, task } from './kinds/services.ts';
 import { config, network, secret, stack } from './kinds/stacks.ts';
-import { volume } from './kinds/volumes.ts';
+import { removedVolume, volume } from './kinds/volumes.ts';
 import { webhook } from './kinds/webhooks.ts';
 
 export { modeName, slotKey, volumeKey } from './kinds/services.ts';
@@ -29,6 +29,7 @@ const declared = {
   webhook,
   certificate,
   acmeAccount,
+  removedVolume,
 };
 
 export type Kind = keyof typeof declared;

@@ -30,6 +30,7 @@ import {
 } from './network-filters.ts';
 import { hostPortsOf, type NodeEntry } from './node-table.ts';
 import { hasOrHave, nodes, whyUnable } from './unschedulable-reason.ts';
+import { removedData } from './volume-placement.ts';
 
 /** In the order in which they are applied. */
 const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | undefined)[] = [
@@ -47,6 +48,7 @@ const filterFactories: readonly ((request: PlacementRequest) => NodeFilter | und
   locality,
   workingNetworks,
   publishablePorts,
+  removedData,
   processors,
   memory,
   genericResources,

@@ -4,18 +4,27 @@
  */
 
 import type { NewId, NodeId } from '../../proto/objects/ids.ts';
+import { nodeName } from '../../proto/objects/node.ts';
 import type { ClusterNode, Task } from '../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../proto/options/placement-constraint.ts';
+import { serviceOption } from '../../proto/options/service-options.ts';
+import { volumeMountsOf } from '../../proto/options/volume-mounts.ts';
 import { stackOfVolume } from '../model/access/ownership.ts';
 import type { Change } from '../model/change.ts';
 import { canStore } from '../model/feature-version.ts';
 import type { View } from '../model/view.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
+import { isRemovedCopy } from '../model/volumes/copies.ts';
 import { candidatesFor, locate, type VolumeLocation } from '../model/volumes/location.ts';
 import { newVolume } from '../model/volumes/records.ts';
 import { boundUsersOf, namesPlacedWith } from '../model/volumes/users.ts';
+import type { NodeFilter, PlacementRequest } from './filter-types.ts';
 import type { NodeEntry } from './node-table.ts';
-import type { TaskGroup } from './task-groups.ts';
+
+/** The part of a group of tasks that matters here. */
+interface TaskGroup {
+  readonly volumes: readonly string[];
+}
 
 export class VolumePlacement {
   /** They create the records. */
@@ -65,4 +74,28 @@ export class VolumePlacement {
       this.changes.push({ op: 'create', kind: 'volume', object: { ...volume, IsReserved: true } });
     }
   }
+}
+
+/** Keeps a task off the nodes that still have the data of a removed volume under a name that the task mounts. */
+export function removedData({ view, task, spec }: PlacementRequest): NodeFilter | undefined {
+  const mounts = volumeMountsOf(spec, task.ServiceID);
+  if (mounts.length === 0 || view.count('removedVolume') === 0) return undefined;
+  if (serviceOption(spec.Labels, 'volume.sticky') === false) return undefined;
+  const namesOn = ({ node }: NodeEntry) =>
+    mounts
+      .map(({ nameIn }) => nameIn(task.Slot ?? node.ID))
+      .filter((name) => isRemovedCopy(view, node, name));
+  return {
+    // Its result depends on the names of volumes, which the key of static filters lacks.
+    isStatic: false,
+    passes: (entry) => namesOn(entry).length === 0,
+    explain: (failed) =>
+      failed.flatMap((entry) => {
+        const node = nodeName(entry.node);
+        return namesOn(entry).map(
+          (name) =>
+            `node ${node} still has data of the removed volume ${name}: delete it with "shoal volume rm --node ${node} ${name}", or use it again with "shoal volume assign ${name} ${node}"`,
+        );
+      }),
+  };
 }

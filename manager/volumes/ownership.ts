@@ -24,7 +24,7 @@ import {
   volumeNamed,
   volumesOfTask,
 } from '../model/volumes/claims.ts';
-import { copyOn, evidenceOn, nodesWithData } from '../model/volumes/copies.ts';
+import { copyOn, evidenceOn, isRemovedCopy, nodesWithData } from '../model/volumes/copies.ts';
 import { lastUses, reservationState, tasksBoundTo } from '../model/volumes/last-use.ts';
 import { newVolume } from '../model/volumes/records.ts';
 import { liveTasksOf, usersOf } from '../model/volumes/users.ts';
@@ -39,6 +39,8 @@ export const volumeOwnership: Reconciler = {
   allKeys,
   reconcile(view, name, now, newId) {
     if (!canStore(view, 'volume')) return nothing;
+    const settled = settleRemovals(view, name);
+    if (settled.length > 0) return { changes: settled };
     const volume = volumeNamed(view, name);
     if (!volume) return { changes: adopt(view, name, newId) };
     if (showsFailure(view, volume, now)) return { changes: [], wakeAt: now + failureShownMs };
@@ -53,6 +55,7 @@ export const volumeOwnership: Reconciler = {
 function keysFor(event: StoreEvent, view: View): readonly string[] {
   switch (event.kind) {
     case 'volume':
+    case 'removedVolume':
       return [event.object.Spec.Name];
     case 'task':
       return claimsOfTask(view, event.object);
@@ -71,7 +74,7 @@ function keysFor(event: StoreEvent, view: View): readonly string[] {
 }
 
 function allKeys(view: View): string[] {
-  const recorded = view.list('volume').map(({ Spec }) => Spec.Name);
+  const recorded = [...view.list('volume'), ...view.list('removedVolume')].map(({ Spec }) => Spec.Name);
   return [...recorded, ...keysForServices(view, view.list('service'))];
 }
 
@@ -91,6 +94,22 @@ function keysForNode({ op, object, previous }: Extract<StoreEvent, { kind: 'node
   const copies = [...(object.Volumes ?? []), ...(previous?.Volumes ?? [])];
   const owned = view.find('volume', 'node', object.ID).map(({ Spec }) => Spec.Name);
   return [...owned, ...copies.map(({ Name }) => Name)];
+}
+
+/** Forgets a removal that has failed, and the nodes whose copy is gone or was chosen again: their next data is new. */
+function settleRemovals(view: View, name: string): Change[] {
+  return view.find('removedVolume', 'name', name).flatMap((removed): Change[] => {
+    const removal: Change = { op: 'remove', kind: 'removedVolume', id: removed.ID };
+    const volume = view.get('volume', removed.VolumeID);
+    if (volume) return volume.Operation?.Kind === 'remove' ? [] : [removal];
+    const NodeIDs = removed.NodeIDs.filter((id) => {
+      const node = view.get('node', id);
+      return node !== undefined && isRemovedCopy(view, node, name);
+    });
+    if (NodeIDs.length === removed.NodeIDs.length) return [];
+    if (NodeIDs.length === 0 && !removed.VolumeID) return [removal];
+    return [{ op: 'update', kind: 'removedVolume', object: { ...removed, NodeIDs } }];
+  });
 }
 
 /** Records a volume that tasks use already, if they all use it on one node. */

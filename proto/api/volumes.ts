@@ -93,6 +93,27 @@ export interface ListedOldCopy extends ListedCopy {
   readonly KeptUntil: string;
 }
 
+/** An element of GET /swarm/volume-copies: data on a node that is not the current data of a recorded volume. */
+export interface OtherCopy extends VolumeSize {
+  readonly Name: string;
+  /** The stack that it was created for; empty when the node doesn't know. */
+  readonly Stack: string;
+  readonly NodeID: string;
+  readonly Node: string;
+  readonly IsNodeDown: boolean;
+  /**
+   * - `outdated`, `unknown`: the volume is on another node, and this was its data, or nothing says what it is.
+   * - `old`: a move, an import or a restore has replaced it.
+   * - `removed`: it stayed behind when the volume was removed. No task starts on it.
+   * - `in-use`, `unused`: a service mounts it without a record, as a global one does, or no service does.
+   */
+  readonly Status: 'outdated' | 'unknown' | 'old' | 'removed' | 'in-use' | 'unused';
+  /** The volume's current data is lost or on a node that is down, so the user may need this copy. */
+  readonly IsLastResort: boolean;
+  /** When an old copy expires, RFC 3339. */
+  readonly KeptUntil?: string;
+}
+
 /** `db` or `db.2`. */
 export function userName({ Service, Slot }: Pick<ListedVolumeUser, 'Service' | 'Slot'>): string {
   return Slot === undefined ? Service : `${Service}.${Slot}`;

@@ -20,6 +20,7 @@ export type SecretId = Id<'secret'>;
 export type ConfigId = Id<'config'>;
 export type UserId = Id<'user'>;
 export type VolumeId = Id<'volume'>;
+export type RemovedVolumeId = Id<'removedVolume'>;
 export type ImageId = Id<'image'>;
 export type WebhookId = Id<'webhook'>;
 export type CertificateId = Id<'certificate'>;

@@ -1,5 +1,5 @@
 /** A volume as it is stored: the node that has its data. The record outlives services, stacks and that node. */
-import type { NodeId, VolumeId } from './ids.ts';
+import type { NodeId, RemovedVolumeId, VolumeId } from './ids.ts';
 import type { Meta } from './meta.ts';
 import type { Labels } from './service-spec.ts';
 
@@ -31,6 +31,15 @@ export interface Volume extends Meta<VolumeId> {
   FormerOwners?: { Generation: number; NodeIDs: NodeId[] };
   /** Absent until a backup was attempted or a schedule applies. */
   Backup?: BackupState;
+}
+
+/** A removed volume of which nodes may still have copies, so that a later service does not start on one of them. */
+export interface RemovedVolume extends Meta<RemovedVolumeId> {
+  Spec: Volume['Spec'];
+  /** The id of its record. The marker with this id identifies a copy also on a machine that joins the cluster again. */
+  VolumeID?: VolumeId;
+  /** The nodes that had a copy, with or without a marker, and still have it. */
+  NodeIDs: NodeId[];
 }
 
 /** The backups of a volume, or of the cluster itself. Times are RFC 3339. */

@@ -16,7 +16,8 @@ export interface VolumeMount {
   /** Whether the spec leaves its data to the node's disk. */
   readonly isLocal: boolean;
   readonly isWritable: boolean;
-  nameIn(slot: number): string;
+  /** The slot of a global service's task is the id of its node. */
+  nameIn(slot: number | string): string;
 }
 
 const known = new WeakMap<ServiceSpec, { serviceId: string; mounts: readonly VolumeMount[] }>();
@@ -36,7 +37,7 @@ export function volumeMountsOf(spec: ServiceSpec, serviceId: string): readonly V
 
 function volumeMount(mount: Mount, { Name, Labels }: ServiceSpec, ID: string): VolumeMount {
   const source = mount.Source ?? '';
-  const nameIn = (slot: number, node = 'NODE', task = 'TASK'): string => {
+  const nameIn = (slot: number | string, node = 'NODE', task = 'TASK'): string => {
     try {
       return expand(source, {
         Service: { ID, Name, Labels },

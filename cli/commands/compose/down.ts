@@ -3,8 +3,8 @@
 import { createInterface } from 'node:readline/promises';
 import type { Command } from 'commander';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
-import type { ListedVolume, RemoveResponse } from '../../../proto/api/volumes.ts';
-import type { Project } from '../../../proto/compose/project/project.ts';
+import type { InspectedVolume, RemoveResponse } from '../../../proto/api/volumes.ts';
+import { isAnonymousVolumeOf, type Project } from '../../../proto/compose/project/project.ts';
 import { declaredVolumes, unknownOrphans, volumesToRemove } from '../../../proto/compose/project/removal.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -16,7 +16,7 @@ import { refuseFlags, UsageError } from '../../usage-error.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { stackPath } from '../stack/deploy.ts';
 import { liveTasks, waitUntilStopped } from '../stack/stopping-tasks.ts';
-import { findVolume, getVolumes, volumePath } from '../volume/volume-requests.ts';
+import { findVolume, getOtherCopies, getVolumes, removeCopy, volumePath } from '../volume/volume-requests.ts';
 import { ComposePlugin, givenName, type ProjectFlags } from './compose-plugin.ts';
 import { fetchStack, type ServiceState, type StackState, servicesNamed } from './stack-state.ts';
 
@@ -84,14 +84,28 @@ async function down(
   );
 }
 
-/** A volume without a record has no ID, and its node is that of its only copy. */
-type FoundVolume = Omit<ListedVolume, 'State'>;
-
-async function removeVolume(context: Context, { ID, Name, NodeID }: FoundVolume): Promise<void> {
+/** Other nodes' copies go too, because a later `up` would find them. What a node that is down has is not used again. */
+async function removeVolume(
+  context: Context,
+  { ID, Name, NodeID, State, Copies }: InspectedVolume,
+): Promise<void> {
+  const client = context.client();
   print(`Removing volume ${Name}`);
-  // The cluster removes only volumes that it records.
-  if (ID === '') await context.client().post(`${volumePath(Name)}/assign`, { Node: NodeID });
-  printWarnings((await context.client().delete<RemoveResponse>(volumePath(Name))).Warnings);
+  // A manager of 0.3.0 removes only volumes that it records.
+  const only = ID === '' && Copies.length === 1 && !Copies[0]!.IsNodeDown ? Copies[0] : undefined;
+  if (only) await client.post(`${volumePath(Name)}/assign`, { Node: only.NodeID });
+  const isRecorded = ID !== '' || only !== undefined;
+  for (const copy of Copies) {
+    if (isRecorded && (copy === only || copy.NodeID === NodeID || copy.IsNodeDown)) continue;
+    const { Warnings } = await removeCopy(client, Name, copy.NodeID, true).catch((error: unknown) => {
+      if (!isShoalError(error, 'not-supported')) throw error;
+      return { Warnings: [error.message] };
+    });
+    printWarnings(Warnings);
+  }
+  if (!isRecorded) return;
+  const force = String(State === 'node-down' || State === 'node-removed');
+  printWarnings((await client.delete<RemoveResponse>(volumePath(Name), { force })).Warnings);
 }
 
 /** Prints which volumes are kept. */
@@ -100,39 +114,37 @@ async function findVolumes(
   project: Project,
   names: readonly string[],
   services: readonly ServiceState[],
-): Promise<FoundVolume[]> {
-  const recorded = (await getVolumes(context.client(), { size: 'true' })).filter(
-    ({ ID, Name }) => ID !== '' && !isSlotPin(Name),
+): Promise<InspectedVolume[]> {
+  const client = context.client();
+  const inspect = async (some: readonly string[], size: boolean) =>
+    (await Promise.all(some.map((name) => findVolume(client, name, { size })))).filter(
+      (one) => one !== undefined,
+    );
+  const recorded = (await getVolumes(client)).filter(({ ID, Name }) => ID !== '' && !isSlotPin(Name));
+  // The volumes of several replicas and of global services have no record.
+  const unrecorded = (await getOtherCopies(client)).filter(({ Name }) =>
+    Object.keys(project.services).some((one) => isAnonymousVolumeOf(project.name, one, Name)),
   );
-  const others = declaredVolumes(project, names).filter(
-    (name) => !recorded.some(({ Name }) => Name === name),
-  );
-  const all = [
-    ...recorded,
-    ...(await Promise.all(others.map((name) => findUnrecorded(context, name)))).flat(),
-  ].sort((a, b) => naturalOrder(a.Name, b.Name));
+  const others = [
+    ...new Set([...declaredVolumes(project, names), ...unrecorded.map(({ Name }) => Name)]),
+  ].filter((name) => !recorded.some(({ Name }) => Name === name));
+  const all = [...recorded, ...(await inspect(others, false))].sort((a, b) => naturalOrder(a.Name, b.Name));
   const removed = new Map(services.map(({ service, name }) => [service.ID, name]));
   const { volumes, notes } = volumesToRemove({ project, names, removed }, all);
   for (const note of notes) printNote(note);
-  return volumes;
+  return inspect(
+    volumes.map(({ Name }) => Name),
+    true,
+  );
 }
 
-/** The volume of several replicas has no record. Empty unless exactly one node has it. */
-async function findUnrecorded(context: Context, name: string): Promise<FoundVolume[]> {
-  const volume = await findVolume(context.client(), name, { size: true });
-  const [copy, ...more] = volume?.Copies ?? [];
-  if (more.length > 0)
-    printNote(
-      `Volume ${name} is kept, because several nodes have it. Run \`docker volume rm ${name}\` on each.`,
-    );
-  return volume && copy && more.length === 0 ? [{ ...volume, ...copy }] : [];
+function volumeText(volume: InspectedVolume): string {
+  const others = volume.Copies.filter(({ NodeID }) => NodeID !== volume.NodeID);
+  const places = [...(volume.ID === '' ? [] : [volume]), ...others];
+  return `${volume.Name} (${places.map((one) => `on ${one.Node}, size ${sizeText(one)}`).join('; ')})`;
 }
 
-function volumeText(volume: FoundVolume): string {
-  return `${volume.Name} (on ${volume.Node}, size ${sizeText(volume)})`;
-}
-
-async function confirm(volumes: readonly FoundVolume[], { yes }: DownFlags): Promise<void> {
+async function confirm(volumes: readonly InspectedVolume[], { yes }: DownFlags): Promise<void> {
   printNote('These volumes will be removed with their data. Their backups are kept.');
   for (const volume of volumes) printNote(`  ${volumeText(volume)}`);
   if (yes) return;

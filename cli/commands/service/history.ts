@@ -13,6 +13,8 @@ const columns: readonly Column<HistoryEntry>[] = [
   { heading: 'WHAT', field: 'What', value: (row) => row.What },
 ];
 
+import { printWarnings } from './service-edit.ts';
+
 /** Entries that can't be rolled back to as a whole have no number. */
 function numberOf({ Number: number, IsKept }: HistoryEntry): string {
   return number === 0 ? '-' : `${number}${IsKept ? '' : ' (not kept)'}`;
@@ -37,7 +39,8 @@ export function rollBackTo(context: Context, name: string, to: string): Promise<
   return retryOnConflict(async () => {
     const service = await client.get<Service>(`/services/${encodeURIComponent(name)}`);
     const version = String(service.Version.Index);
-    await client.post(`/services/${service.ID}/rollback`, {}, { to, version });
+    const path = `/services/${service.ID}/rollback`;
+    printWarnings((await client.post<{ Warnings: string[] | null }>(path, {}, { to, version })).Warnings);
     return service.ID;
   });
 }

@@ -8,7 +8,7 @@ import { type Context, forEach } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import { contentText } from '../../output/volume-text.ts';
 import { addHints } from '../docker-command-hints.ts';
-import { explainOlderDaemon, volumePath } from './volume-requests.ts';
+import { explainOlderDaemon, removeCopy, volumePath } from './volume-requests.ts';
 
 export function addAssign(volume: Command, context: Context): void {
   volume
@@ -39,16 +39,20 @@ export function addRemove(volume: Command, context: Context): void {
     .description('remove volumes that no service mounts, with their data')
     .argument('<volume...>')
     .option('-f, --force', 'forget a volume whose node is down or gone, and ignore unknown names')
-    .action((names: string[], { force = false }: { force?: boolean }) =>
+    .option('--node <node>', 'remove only the left-over copy on this node')
+    .action((names: string[], { force = false, node }: { force?: boolean; node?: string }) =>
       forEach(names, async (name) => {
-        const { Warnings } = await context
-          .client()
-          .delete<RemoveResponse>(volumePath(name), { force: String(force) })
-          .catch(explainOlderDaemon)
-          .catch((error: unknown) => {
-            if (force && isShoalError(error, 'not-found')) return { Warnings: [error.message] };
-            throw error;
-          });
+        const client = context.client();
+        const removal =
+          node === undefined
+            ? client
+                .delete<RemoveResponse>(volumePath(name), { force: String(force) })
+                .catch(explainOlderDaemon)
+            : removeCopy(client, name, node, force);
+        const { Warnings } = await removal.catch((error: unknown) => {
+          if (force && isShoalError(error, 'not-found')) return { Warnings: [error.message] };
+          throw error;
+        });
         print(name);
         for (const warning of Warnings) printNote(`Warning: ${warning}`);
       }),

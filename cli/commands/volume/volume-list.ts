@@ -7,7 +7,8 @@ import { type InspectFlags, inspect, inspectOptions } from '../../output/inspect
 import { type Column, type ListOptions, printList, printNote } from '../../output/output.ts';
 import { ago, naturalOrder } from '../../output/value-text.ts';
 import { backupText, contentText, copyLines, sizeText } from '../../output/volume-text.ts';
-import { getVolume, getVolumes } from './volume-requests.ts';
+import { leftOverTable } from './left-over.ts';
+import { getOtherCopies, getVolume, getVolumes } from './volume-requests.ts';
 
 const labelWidth = 16;
 
@@ -22,7 +23,11 @@ export function addList(volume: Command, context: Context): void {
       const { quiet, format = '' } = flags;
       const showsSizes = ['', 'table'].includes(format) ? !quiet : /json|Size|ChangedAt/.test(format);
       const query = { filters: filterQuery(flags.filter), size: String(showsSizes) };
-      const volumes = await getVolumes(context.client(), query);
+      const showsLeftOver = !quiet && !format && !flags.filter;
+      const [volumes, copies] = await Promise.all([
+        getVolumes(context.client(), query),
+        showsLeftOver ? getOtherCopies(context.client(), { size: true }) : [],
+      ]);
       volumes.sort((a, b) => naturalOrder(a.Name, b.Name));
       printList(volumes, columns(context.clock.now()), ({ Name }) => Name, flags);
       if (quiet || format) return;
@@ -31,6 +36,9 @@ export function addList(volume: Command, context: Context): void {
           printNote(
             `Warning: volume ${Name}: ${Problem.Message}. See \`shoal volume inspect --pretty ${Name}\``,
           );
+      // Standard output stays one table, for the programs that read it.
+      const leftOver = showsLeftOver && leftOverTable(volumes, copies);
+      if (leftOver) printNote(`\n${leftOver}`);
     });
   command.options.find(({ long }) => long === '--quiet')!.description = 'only display volume names';
 }

@@ -40,6 +40,8 @@ export const routeRights: Readonly<Record<string, Right>> = {
   'GET /swarm/volumes/:name': 'view',
   'POST /swarm/volumes/:name/remove/plan': 'deploy',
   'DELETE /swarm/volumes/:name': 'deploy',
+  'GET /swarm/volume-copies': 'view',
+  'DELETE /swarm/volumes/:name/copies/:node': 'deploy',
   'GET /swarm/volumes/:name/snapshots': 'deploy',
   'POST /swarm/volumes/:name/backup': 'deploy',
   'POST /swarm/volumes/:name/restore': 'deploy',

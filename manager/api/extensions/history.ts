@@ -11,6 +11,7 @@ import type { ApiHost, ManagedCluster } from '../api-host.ts';
 import { lookup } from '../http/lookup.ts';
 import { removalPlanOf } from '../http/plans.ts';
 import { authorOf, commit, idMaker, managedCluster, pathOf, query, versionOf } from '../http/request.ts';
+import { leftVolumeWarnings } from '../validation/left-volumes.ts';
 import { acceptServiceSpec, checkAllowed } from '../validation/spec-validation.ts';
 import { commitStackChanges, type StackChanges, stackPlanOf, stackSummaryAnswer } from './stacks.ts';
 
@@ -32,8 +33,9 @@ export function historyRoutes(host: ApiHost): Router {
   });
   routes.post('/services/:id/rollback', async (request, response) => {
     const { cluster, changes } = await planServiceRollback(host, request);
+    const warnings = leftVolumeWarnings(cluster.store, changes);
     await commit(cluster, changes);
-    response.json({ Warnings: null });
+    response.json({ Warnings: warnings.length > 0 ? warnings : null });
   });
   routes.post('/services/:id/rollback/plan', async (request, response) => {
     const { cluster, changes } = await planServiceRollback(host, request);
@@ -105,7 +107,8 @@ function stackRollbackPlanner(host: ApiHost, request: Request): (cluster: Manage
     for (const change of planned.changes) {
       if (change.kind === 'service' && 'object' in change) checkAllowed(cluster.store, change.object.Spec);
     }
-    return planned;
+    const warnings = [...planned.summary.warnings, ...leftVolumeWarnings(cluster.store, planned.changes)];
+    return { ...planned, summary: { ...planned.summary, warnings } };
   };
 }
 

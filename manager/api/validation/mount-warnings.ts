@@ -5,6 +5,7 @@ import type { Change } from '../../model/change.ts';
 import type { View } from '../../model/view.ts';
 import { backupLabel, mountWarnings } from '../../model/volumes/mount-warnings.ts';
 import { SpeculativeView } from '../../store/speculative-view.ts';
+import { leftVolumeWarnings } from './left-volumes.ts';
 
 /** The warnings for the services with the names of `specs`, as they will be after `changes`. */
 export function mountWarningsAfter(
@@ -13,14 +14,16 @@ export function mountWarningsAfter(
   specs: readonly ServiceSpec[],
 ): string[] {
   const mounting = specs.filter(({ TaskTemplate }) => TaskTemplate.ContainerSpec?.Mounts?.length);
-  if (mounting.length === 0) return [];
+  const left = leftVolumeWarnings(view, changes);
+  if (mounting.length === 0) return left;
   const after = new SpeculativeView(view);
   // Changes that can't be applied are refused later, with their own error.
   if (!after.apply({ now: 0, changes }).ok) return [];
   return mounting
     .flatMap(({ Name }) => after.find('service', 'name', Name))
     .flatMap((service) => [...mountWarnings(after, service), ...endedBackups(view, service)])
-    .map(({ Service, Message, Remedy }) => `service ${Service}: ${Message}. ${capitalized(Remedy)}`);
+    .map(({ Service, Message, Remedy }) => `service ${Service}: ${Message}. ${capitalized(Remedy)}`)
+    .concat(left);
 }
 
 function capitalized(text: string): string {

@@ -1,5 +1,5 @@
 /** The stored kind of volumes. */
-import type { Volume } from '../../../proto/objects/objects.ts';
+import type { RemovedVolume, Volume } from '../../../proto/objects/objects.ts';
 import { valueDifferences } from '../services/spec-diff.ts';
 import { by, partOfStack, type StoredKind, some } from './kind.ts';
 
@@ -15,6 +15,14 @@ export const volume: StoredKind<Volume> = {
   // Events of the type `volume` are the engine's.
   events: false,
   audit: (before, after) => valueDifferences(auditedFields(before), auditedFields(after)),
+};
+
+export const removedVolume: StoredKind<RemovedVolume> = {
+  ...partOfStack(),
+  since: 3,
+  uniqueName: false,
+  events: false,
+  audit: false,
 };
 
 function auditedFields({ Hostname, Generation, Operation }: Partial<Volume> = {}) {

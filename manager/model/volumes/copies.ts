@@ -23,9 +23,24 @@ export function mayHoldData(copy: VolumeCopy | undefined): copy is VolumeCopy {
   return copy !== undefined && copy.Marker?.Generation !== 0;
 }
 
+/** Whether the node's copy stayed behind when the user removed the volume, and the user has not chosen it again. */
+export function isRemovedCopy(view: View, node: ClusterNode, name: string): boolean {
+  const removals = view.find('removedVolume', 'name', name);
+  if (removals.length === 0) return false;
+  const [copy, [volume]] = [copyOn(node, name), view.find('volume', 'name', name)];
+  if (!mayHoldData(copy) || (volume?.NodeID === node.ID && !volume.IsReserved)) return false;
+  return removals.some(
+    ({ VolumeID, NodeIDs }) =>
+      !view.get('volume', VolumeID) &&
+      (NodeIDs.includes(node.ID) || (VolumeID !== undefined && copy.Marker?.ID === VolumeID)),
+  );
+}
+
 /** The nodes on which a volume of the name may hold data. For a node that is down, its last report counts. */
 export function nodesWithData(view: View, name: string): ClusterNode[] {
-  return view.find('node', 'volume', name).filter((node) => mayHoldData(copyOn(node, name)));
+  return view
+    .find('node', 'volume', name)
+    .filter((node) => mayHoldData(copyOn(node, name)) && !isRemovedCopy(view, node, name));
 }
 
 /** What a node reports of the volume's present generation. */

@@ -8,6 +8,7 @@ import { groupBy } from '../../../proto/runtime/grouping.ts';
 import { slotKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { claimsOfTask } from './claims.ts';
+import { isRemovedCopy } from './copies.ts';
 import { boundUsersOf, tasksUsing } from './users.ts';
 
 /** How Docker's agents and ours begin the error of a container whose program could not be executed. */
@@ -66,7 +67,9 @@ export function lastUseInSlot(view: View, tasks: readonly Task[], name: string):
   const certain = users.map((task) => (hasStarted(view, task) ? task.NodeID : task.Private.Home));
   const certainNode = certain.findLast((id) => id !== undefined);
   const nodeId = certainNode ?? users.findLast(isAboutToStart)?.NodeID;
-  return nodeId && view.get('node', nodeId) && { nodeId, isCertain: certainNode !== undefined };
+  const node = view.get('node', nodeId);
+  if (!node || isRemovedCopy(view, node, name)) return undefined;
+  return { nodeId: node.ID, isCertain: certainNode !== undefined };
 }
 
 /** All tasks of the slots that mount the volume now and run on its node. */

@@ -1,14 +1,19 @@
 /** Makes the records of volumes. Pure. */
 
-import type { NodeId, VolumeId } from '../../../proto/objects/ids.ts';
+import type { NodeId, RemovedVolumeId, VolumeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
-import { type ClusterNode, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
+import {
+  type ClusterNode,
+  type RemovedVolume,
+  stackLabel,
+  type Volume,
+} from '../../../proto/objects/objects.ts';
 import { operationOfStaging, timeOfOldCopy } from '../../../proto/volumes/copy-names.ts';
 import { newMeta } from '../change.ts';
 import { canStore } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
-import { mayHoldData, nodesWithData } from './copies.ts';
+import { isRemovedCopy, mayHoldData, nodesWithData } from './copies.ts';
 import { boundUsersOf, usersOf } from './users.ts';
 
 /** `node` need not be in the cluster yet: the first one that joins with its name and the volume becomes the owner. */
@@ -25,6 +30,16 @@ export function newVolume(
     Hostname: node.Description.Hostname || node.ID,
     Generation: 1,
   };
+}
+
+export function newRemovedVolume(
+  id: RemovedVolumeId,
+  Name: string,
+  stack: string | undefined,
+  holders: readonly ClusterNode[],
+): RemovedVolume {
+  const Spec = { Name, Labels: stack ? { [stackLabel]: stack } : {} };
+  return { ...newMeta(id), Spec, NodeIDs: holders.map(({ ID }) => ID) };
 }
 
 /**
@@ -54,6 +69,7 @@ export function unrecordedOnlyOn(view: View, node: ClusterNode): string[] {
         !volumeNamed(view, name) &&
         operationOfStaging(name) === undefined &&
         timeOfOldCopy(name) === undefined &&
+        !isRemovedCopy(view, node, name) &&
         nodesWithData(view, name).length === 1 &&
         boundUsersOf(view, name).length === usersOf(view, name).length,
     );

@@ -171,6 +171,11 @@ export function isAnonymousVolumeOf(stackName: string, service: string, volume: 
   return /^([\w-]+)\.[\w-]+\.(?:\d+|[0-9a-z]{25})$/.exec(volume)?.[1] === serviceName(stackName, service);
 }
 
+/** Whether a stack could have given an object this name. */
+export function isNamedAfter(stackName: string, name: string): boolean {
+  return stackName !== '' && name.startsWith(`${stackName}_`);
+}
+
 export function isAnonymous({ type, source }: ProjectMount): boolean {
   return type === 'volume' && !source;
 }

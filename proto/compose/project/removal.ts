@@ -1,6 +1,6 @@
 /** Decides what `compose down` removes. In: the project, the stack's services, the cluster's volumes. Pure. */
 import { ShoalError } from '../../runtime/errors.ts';
-import { isAnonymousVolumeOf, type Project } from './project.ts';
+import { isAnonymousVolumeOf, isNamedAfter, type Project } from './project.ts';
 
 /** A service of a profile that can't be read would look like an orphan. */
 export function unknownOrphans(): ShoalError {
@@ -57,7 +57,17 @@ export function volumesToRemove<Volume extends UsedVolume>(
       !isNamedInFile(Name) && services.some((one) => isAnonymousVolumeOf(project.name, one, Name));
     const isOwn = isAnonymous || declared.includes(Name);
     const isUsed = Users.some(({ ServiceID }) => !removed.has(ServiceID));
-    if (isOwn && !isUsed) volumes.push(volume);
+    // Project `a` with the volume `b_c` and project `a_b` with the volume `c` give it the same name.
+    const isForeign =
+      Users.length === 0 &&
+      Stack !== project.name &&
+      isNamedAfter(project.name, Name) &&
+      isNamedAfter(Stack, Name);
+    if (isOwn && isForeign)
+      notes.push(
+        `Volume ${Name} is kept, because it was made for project ${Stack}. To remove it, run: shoal volume rm ${Name}`,
+      );
+    else if (isOwn && !isUsed) volumes.push(volume);
     else if (isOwn) notes.push(`Volume ${Name} is kept, because another service mounts it.`);
     else if (!isUsed && Stack === project.name && names.length === 0)
       notes.push(

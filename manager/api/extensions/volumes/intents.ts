@@ -36,8 +36,7 @@ export function volumeRemoval(view: View, volume: Volume, obstacle: string | und
       nodesWithData(view, name)
         .filter(({ ID }) => ID !== volume.NodeID)
         .map(nodeName),
-      (list) =>
-        `The copies on these nodes stay, and a service that mounts this name later may use them: ${list}.`,
+      (list) => `The copies on these nodes stay until you remove them: ${list}.`,
     ),
     ...about(
       oldCopiesOf(view, name).map(({ Name, Node }) => `${Name} on ${Node}`),

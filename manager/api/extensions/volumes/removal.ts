@@ -8,19 +8,28 @@ import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import type { VolumeRemovalPlan } from '../../../../proto/api/volumes.ts';
 import { type RemoveResponse, userName } from '../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
-import type { Volume, VolumeOperation } from '../../../../proto/objects/objects.ts';
+import {
+  type ClusterNode,
+  stackLabel,
+  type Volume,
+  type VolumeOperation,
+} from '../../../../proto/objects/objects.ts';
 import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { type Clock, within } from '../../../../proto/runtime/runtime.ts';
+import type { Change } from '../../../model/change.ts';
+import { canStore } from '../../../model/feature-version.ts';
 import type { View } from '../../../model/view.ts';
 import { listedUsers, oldCopiesOf } from '../../../model/volume-descriptions.ts';
-import { nodesWithData, ownerName, reportsVolumes } from '../../../model/volumes/copies.ts';
+import { isRemovedCopy, nodesWithData, ownerName, reportsVolumes } from '../../../model/volumes/copies.ts';
 import { hasData, withOperation } from '../../../model/volumes/operations.ts';
 import { presentUsersOf } from '../../../model/volumes/present-users.ts';
+import { newRemovedVolume } from '../../../model/volumes/records.ts';
 import { liveTasksOf } from '../../../model/volumes/users.ts';
 import type { ApiHost, ApiStore, ManagedCluster } from '../../api-host.ts';
 import { actionPlan, requireShownPlan } from '../../http/action-plans.ts';
 import { idMaker, managedCluster, pathOf, strictFlag } from '../../http/request.ts';
+import { unusedCopyWarning } from './copies/routes.ts';
 import { volumeRemoval } from './intents.ts';
 import { lookupVolume, requireNoOperation, visibleStore } from './volume-lookup.ts';
 
@@ -102,21 +111,29 @@ async function remove(
   const { store } = cluster;
   const [name, owner] = [volume.Spec.Name, ownerName(store, volume)];
   const obstacle = requireOwner(store, volume, isForced);
+  const holders = nodesWithData(store, name);
+  const memo = removalMemo(host, store, volume, holders, obstacle !== undefined);
   if (obstacle || isSlotPin(name)) {
     // The update is refused when the record has changed since it was checked.
     await cluster.propose([
       { op: 'update', kind: 'volume', object: volume },
       { op: 'remove', kind: 'volume', id: volume.ID },
+      ...memo,
     ]);
-  } else await removeWithData(host, cluster, volume);
-  const others = nodesWithData(store, name)
+  } else await removeWithData(host, cluster, volume, memo);
+  const others = holders
     .filter(({ ID }) => ID !== volume.NodeID)
-    .map(nodeName);
-  const holders = [...(obstacle ? [owner] : []), ...others.sort()];
-  const Warnings = holders.map(
-    (node) =>
-      `${node === owner ? 'the data' : 'a copy'} of volume ${name} stays on node ${node}, and a service that mounts this name later may use it. To delete it, run \`docker volume rm ${name}\` there`,
-  );
+    .sort((a, b) => nodeName(a).localeCompare(nodeName(b)));
+  const warningOf = (what: string, node: ClusterNode | undefined) => {
+    if (node && isRemovedCopy(store, node, name)) return unusedCopyWarning(what, name, nodeName(node));
+    const isKnownByMarker = !node && memo.length > 0 && volume.Seen === 'marker';
+    const use = isKnownByMarker ? 'is not used again' : 'a service that mounts this name later may use it';
+    return `${what} of volume ${name} stays on node ${node ? nodeName(node) : owner}, and ${use}. To delete it, run \`docker volume rm ${name}\` there`;
+  };
+  const Warnings = [
+    ...(obstacle ? [warningOf('the data', store.get('node', volume.NodeID))] : []),
+    ...others.map((node) => warningOf('a copy', node)),
+  ];
   const old = oldCopiesOf(store, name).map(
     ({ Name, Node, KeptUntil }) =>
       `the old copy ${Name} stays on node ${Node} until ${KeptUntil.slice(0, 10)}`,
@@ -124,7 +141,28 @@ async function remove(
   return { Warnings: [...Warnings, ...old] };
 }
 
-async function removeWithData(host: ApiHost, cluster: ManagedCluster, volume: Volume): Promise<void> {
+/** Remembers the removal if a copy may stay. After the first generation, a machine that has left may have one too. */
+function removalMemo(
+  host: ApiHost,
+  view: View,
+  volume: Volume,
+  holders: readonly ClusterNode[],
+  keepsData: boolean,
+): Change[] {
+  const { ID: VolumeID, Spec, NodeID, Generation } = volume;
+  const keepers = holders.filter(({ ID }) => keepsData || ID !== NodeID);
+  const mayStay = keepsData || keepers.length > 0 || Generation > 1;
+  if (!mayStay || !hasData(volume) || !canStore(view, 'removedVolume')) return [];
+  const removed = newRemovedVolume(idMaker(host)(), Spec.Name, Spec.Labels[stackLabel], keepers);
+  return [{ op: 'create', kind: 'removedVolume', object: { ...removed, VolumeID } }];
+}
+
+async function removeWithData(
+  host: ApiHost,
+  cluster: ManagedCluster,
+  volume: Volume,
+  memo: readonly Change[],
+): Promise<void> {
   const { store } = cluster;
   const { Name } = volume.Spec;
   const [task] = liveTasksOf(store, volume);
@@ -141,7 +179,7 @@ async function removeWithData(host: ApiHost, cluster: ManagedCluster, volume: Vo
     Description: 'being removed',
     StopsUsers: true,
   };
-  await cluster.propose(withOperation([volume], Operation));
+  await cluster.propose([...withOperation([volume], Operation), ...memo]);
   const present = () => store.get('volume', volume.ID);
   await until(store, host.clock, removalWaitMs, () => present()?.Operation?.ID !== Operation.ID);
   const left = present();

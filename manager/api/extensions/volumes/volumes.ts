@@ -25,6 +25,7 @@ import { backupUploadRoutes } from './backup-upload.ts';
 import { volumeBackupRoutes } from './backups.ts';
 import { hostPathRoutes } from './compose/host-paths.ts';
 import { imageVolumeRoutes } from './compose/image-volumes.ts';
+import { copyRoutes } from './copies/routes.ts';
 import { moveRoutes } from './moves.ts';
 import { removalRoutes } from './removal.ts';
 import { visibleStore, volumeNameOf } from './volume-lookup.ts';
@@ -34,6 +35,7 @@ const routers: readonly ((host: ApiHost) => Router)[] = [
   readingRoutes,
   assignRoutes,
   removalRoutes,
+  copyRoutes,
   moveRoutes,
   volumeBackupRoutes,
   backupUploadRoutes,

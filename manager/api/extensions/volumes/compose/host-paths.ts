@@ -9,7 +9,7 @@ import {
   maxHostPaths,
   type NodeReport,
 } from '../../../../../proto/volumes/host-paths.ts';
-import { reportsVolumes } from '../../../../model/volumes/copies.ts';
+import { isRemovedCopy, reportsVolumes } from '../../../../model/volumes/copies.ts';
 import type { ApiHost, ManagedCluster } from '../../../api-host.ts';
 import { jsonBody, managedCluster, scopeOf } from '../../../http/request.ts';
 import { visibleStore } from '../volume-lookup.ts';
@@ -26,7 +26,10 @@ export function hostPathRoutes(host: ApiHost): Router {
       async (node): Promise<NodeReport> => ({
         ...(await reportOf(cluster, caller, node, asked)),
         NodeID: node.ID,
-        Volumes: (node.Volumes ?? []).filter(({ Name }) => asked.Volumes.some((one) => Name.startsWith(one))),
+        Volumes: (node.Volumes ?? []).filter(
+          ({ Name }) =>
+            asked.Volumes.some((one) => Name.startsWith(one)) && !isRemovedCopy(cluster.store, node, Name),
+        ),
       }),
     );
     response.json(await Promise.all(reports));

@@ -1,0 +1,55 @@
+/** The part of `shoal volume ls` about data that no service uses, with the command that removes each. Pure. */
+import type { ListedVolume, OtherCopy, VolumeSize } from '../../../proto/api/volumes.ts';
+import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import { type Column, renderList } from '../../output/output.ts';
+import { naturalOrder } from '../../output/value-text.ts';
+import { sizeText } from '../../output/volume-text.ts';
+
+interface Row extends VolumeSize {
+  readonly Name: string;
+  readonly Node: string;
+  readonly what: string;
+  readonly removal: string;
+}
+
+const columns: readonly Column<Row>[] = [
+  { heading: 'LEFT OVER', field: 'Name', value: (row) => row.Name },
+  { heading: 'NODE', field: 'Node', value: (row) => row.Node },
+  { heading: 'SIZE', field: 'Size', value: sizeText },
+  { heading: 'WHAT', field: 'What', value: (row) => row.what },
+  { heading: 'TO REMOVE IT', field: 'Removal', value: (row) => row.removal },
+];
+
+/** Empty when nothing is left over. */
+export function leftOverTable(volumes: readonly ListedVolume[], copies: readonly OtherCopy[]): string {
+  // The volumes of a stack that is down wait for its next deploy.
+  const deployed = new Set(volumes.filter(({ Users }) => Users.length > 0).map(({ Stack }) => Stack));
+  const unused = volumes.filter(
+    ({ Name, Stack, State, Users }) =>
+      Stack && deployed.has(Stack) && Users.length === 0 && State === 'ready' && !isSlotPin(Name),
+  );
+  const rows: Row[] = [
+    ...unused.map((one) => ({
+      ...one,
+      what: `no longer mounted by stack ${one.Stack}`,
+      removal: `shoal volume rm ${one.Name}`,
+    })),
+    ...copies
+      .filter(({ Status }) => Status !== 'in-use')
+      .map((one) => ({ ...one, what: descriptionOf(one), removal: removalOf(one) })),
+  ].sort((a, b) => naturalOrder(a.Name, b.Name) || naturalOrder(a.Node, b.Node));
+  return rows.length === 0 ? '' : renderList(rows, columns, ({ Name }) => Name, {});
+}
+
+function descriptionOf({ Status, KeptUntil = '' }: OtherCopy): string {
+  if (Status === 'old') return `old copy, kept until ${KeptUntil.slice(0, 10)}`;
+  if (Status === 'removed') return 'copy of a removed volume';
+  return Status === 'unused' ? 'mounted by no service' : `${Status} copy`;
+}
+
+function removalOf({ Name, Node, IsNodeDown, IsLastResort }: OtherCopy): string {
+  if (IsNodeDown) return `(node ${Node} is down)`;
+  return IsLastResort
+    ? '(keep it: the current data is not available)'
+    : `shoal volume rm --node ${Node} ${Name}`;
+}
