@@ -108,24 +108,6 @@ describe('lab: builds without a registry', () => {
     await waitForAnswer(managers, 'one');
   });
 
-  it('moves the volume of a service with a built image to a node that has no task with it', async () => {
-    const compose =
-      'services:\n  app: {build: ., init: true, volumes: ["data:/data"]}\nvolumes: {data: {}}\n';
-    const Dockerfile = 'FROM busybox:lab\nCMD ["sh", "-c", "echo start >> /data/log; sleep 1d"]\n';
-    writeFiles(join(laptop.home, 'notes'), { 'compose.yaml': compose, Dockerfile });
-    const notes = (...words: string[]) => laptop.run('notes', 'shoal', '-H', sshHost, ...words);
-    await notes('compose', 'up', '--build', '-d');
-    const owner = (
-      await notes('volume', 'ls', '--format', '{{.Node}}', '-f', 'name=notes_data')
-    ).stdout.trim();
-    await notes('volume', 'move', 'notes_data', owner === 'h2' ? 'h3' : 'h2');
-    await waitFor('both starts in the volume', 60_000, async () => {
-      const { stdout } = await notes('compose', 'exec', '-T', 'app', 'cat', '/data/log');
-      return stdout === 'start\nstart\n';
-    });
-    await notes('compose', 'down', '-v', '--yes');
-  });
-
   it('runs an image that a user with the role deploy has pushed over TLS, and removes its blobs with image rm', async () => {
     const runner = await Workstation.on(lab, spare);
     const tlsHost = await runner.enrolAt(lab.host(3), 'ci', '--role', 'deploy');
@@ -155,6 +137,24 @@ describe('lab: builds without a registry', () => {
     await asUser('image', 'rm', 'tool:1', 'tool:2');
     await waitForBlobs('all managers to remove the blobs', before[0]!.length);
     assert.deepEqual(blobs(), before);
+  });
+
+  it('moves the volume of a service with a built image to a node that has no task with it', async () => {
+    const compose =
+      'services:\n  app: {build: ., init: true, volumes: ["data:/data"]}\nvolumes: {data: {}}\n';
+    const Dockerfile = 'FROM busybox:lab\nCMD ["sh", "-c", "echo start >> /data/log; sleep 1d"]\n';
+    writeFiles(join(laptop.home, 'notes'), { 'compose.yaml': compose, Dockerfile });
+    const notes = (...words: string[]) => laptop.run('notes', 'shoal', '-H', sshHost, ...words);
+    await notes('compose', 'up', '--build', '-d');
+    const owner = (
+      await notes('volume', 'ls', '--format', '{{.Node}}', '-f', 'name=notes_data')
+    ).stdout.trim();
+    await notes('volume', 'move', 'notes_data', owner === 'h2' ? 'h3' : 'h2');
+    await waitFor('both starts in the volume', 60_000, async () => {
+      const { stdout } = await notes('compose', 'exec', '-T', 'app', 'cat', '/data/log');
+      return stdout === 'start\nstart\n';
+    });
+    await notes('compose', 'down', '-v', '--yes');
   });
 
   it('gives the image to a new node when the host that built it and the leader are off', async () => {
