@@ -1,23 +1,23 @@
 /** This version reads, continues and recovers from data of earlier versions. */
 
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
 import { realClock, realRandom } from '../../cli/runtime.ts';
 import { verifyBackup } from '../../manager/backup-verification.ts';
-import { Manager } from '../../manager/manager.ts';
+import { Manager, type ManagerOptions } from '../../manager/manager.ts';
 import { encodeEntry, newMeta } from '../../manager/model/change.ts';
 import { latestFeatureVersion } from '../../manager/model/feature-version.ts';
-import { openKeyFile } from '../../manager/raft/log/key-file.ts';
+import { type Kind, kinds, tables } from '../../manager/model/tables.ts';
+import { createKeyFile, openKeyFile } from '../../manager/raft/log/key-file.ts';
 import type { RaftStart } from '../../manager/raft/raft-node.ts';
 import { Store } from '../../manager/store/store.ts';
-import { type Backup, openBackup } from '../../proto/backup/backup-file.ts';
+import type { Backup } from '../../proto/backup/backup-file.ts';
 import { type ConfigId, type NodeId, newId } from '../../proto/objects/ids.ts';
 import { isShoalError } from '../../proto/runtime/errors.ts';
 import { silentLog } from '../../proto/runtime/runtime.ts';
 import { VirtualClock } from '../simulation/effects/clock.ts';
 import { SimulatedDisk } from '../simulation/effects/disk.ts';
 import { seededRandom } from '../simulation/effects/random.ts';
-import { oldBackup, oldVersions, placeOldFormat } from './formats/formats.ts';
+import { oldContents, oldVersions, openOldBackup, placeOldFormat } from './formats/formats.ts';
 
 const nodeId = 'node000000000000000000001' as NodeId;
 const self = { raftId: 1, nodeId, address: '192.168.0.1:2377' };
@@ -29,14 +29,17 @@ class Bed {
   readonly #ids = seededRandom(100);
   #starts = 0;
 
-  async start(start: RaftStart): Promise<Manager> {
+  async start(start: RaftStart, options: Partial<ManagerOptions> = {}): Promise<Manager> {
     this.#starts += 1;
     const alone = () => Promise.reject(new Error('there is nobody else'));
     const starting = Manager.start({
       nodeId,
       start,
       disk: this.disk,
-      dataKeys: await this.clock.runFor(openKeyFile(this.disk), 1_000),
+      dataKeys: await this.clock.runFor(
+        start.kind === 'bootstrap' ? createKeyFile(this.disk, this.#ids) : openKeyFile(this.disk),
+        1_000,
+      ),
       transport: {
         setMembers() {},
         isConnected: () => false,
@@ -49,11 +52,17 @@ class Bed {
       log: silentLog,
       tuning: { snapshotEntries: 40, keepEntries: 10 },
       onFailure: (error) => assert.fail(String(error)),
+      ...options,
     });
     this.manager = await this.clock.runFor(starting, 10_000);
     await this.clock.runUntil(() => this.manager.isLeader(), 10_000, 'it leads');
     await this.clock.runFor(this.manager.readBarrier(), 10_000);
     return this.manager;
+  }
+
+  async untilUpgraded(): Promise<void> {
+    const isLatest = () => this.manager.store.cluster()?.FeatureVersion === latestFeatureVersion;
+    await this.clock.runUntil(isLatest, 10_000, 'the latest feature version');
   }
 
   kill(): void {
@@ -92,20 +101,45 @@ function check({ store }: Manager): void {
   ]);
 }
 
-async function verifyOldBackup(change = (backup: Backup) => backup) {
-  const backup = await openBackup(readFileSync(oldBackup.path), oldBackup.key);
+async function verifyOldBackup(version: string, change = (backup: Backup) => backup) {
+  const backup = await openOldBackup(version);
   const clock = { ...realClock, now: () => Date.parse(backup.head.createdAt) };
   return verifyBackup(change(backup), { clock, random: realRandom, log: silentLog });
 }
 
 describe('data of earlier versions', () => {
   it('in a backup of 0.2.0 is restored and migrated, with its users', async () => {
-    const { faults, users, services, counts } = await verifyOldBackup();
+    const { faults, users, services, counts } = await verifyOldBackup('0.2.0');
     assert.deepEqual([faults, users, services, counts.secret], [[], ['ci', 'viewer'], ['web'], 1]);
   });
 
+  it('of 0.2.0 is converted by the leader, and its users keep their certificates and rights', async () => {
+    const backup = await openOldBackup('0.2.0');
+    const older = new Store();
+    older.restore(backup.facts.index, backup.state);
+    const users = older.cluster()!.Users!;
+    assert.equal(users.length, 2);
+    const bed = new Bed();
+    const { index, term, members } = backup.facts;
+    const restored = { stateIndex: index, state: backup.state, index, term, formerMembers: members };
+    await bed.start(
+      { kind: 'bootstrap', self: { ...self, raftId: 77 }, after: { index, term, members } },
+      { restored },
+    );
+    await bed.untilUpgraded();
+    bed.kill();
+    const { store } = await bed.start({ kind: 'restart' });
+    assert.equal(store.cluster()!.Users, undefined);
+    assert.deepEqual(
+      store.list('user').map(({ Spec }) => Spec),
+      users,
+    );
+    assert.deepEqual(store.auditRecords(), older.auditRecords());
+    bed.kill();
+  });
+
   it('in a backup that can’t be migrated is reported as a fault', async () => {
-    const { faults } = await verifyOldBackup((backup) => {
+    const { faults } = await verifyOldBackup('0.2.0', (backup) => {
       const store = new Store();
       store.restore(backup.facts.index, backup.state);
       const cluster = store.cluster()!;
@@ -124,12 +158,7 @@ describe('data of earlier versions', () => {
         placeOldFormat(bed.disk, version);
         const old = await bed.disk.list();
         check(await bed.start({ kind: 'restart' }));
-        const { store } = bed.manager;
-        await bed.clock.runUntil(
-          () => store.cluster()?.FeatureVersion === latestFeatureVersion,
-          10_000,
-          'the latest feature version',
-        );
+        await bed.untilUpgraded();
         for (let number = 1; number <= 30; number += 1) await bed.create(`new-${number}`);
         bed.kill();
         const manager = await bed.start({ kind: 'restart' });
@@ -157,4 +186,49 @@ describe('data of earlier versions', () => {
       });
     });
   }
+});
+
+describe('data of 0.3.0, with objects of every kind', () => {
+  const { objects, audit } = oldContents('0.3.0');
+  const listed = (store: Store, kinds: readonly string[]) =>
+    Object.fromEntries(kinds.map((kind) => [kind, store.list(kind as Kind)]));
+
+  it('is all in its backup, which can be restored', async () => {
+    const { facts, state } = await openOldBackup('0.3.0');
+    const store = new Store();
+    store.restore(facts.index, state);
+    assert.deepEqual(listed(store, Object.keys(objects)), objects);
+    assert.deepEqual(store.auditRecords(), audit);
+    for (const kind of kinds.filter((one) => tables[one].since <= 2)) assert.ok(store.count(kind) > 0, kind);
+    assert.deepEqual((await verifyOldBackup('0.3.0')).faults, []);
+  });
+
+  it('is all read from its snapshot and log, and is kept in the new format', async () => {
+    // The leader changes these two itself. Its other decisions are turned off, so that the rest can be compared.
+    const { cluster, node, ...unchanged } = objects;
+    const options: Partial<ManagerOptions> = {
+      nodeId: node![0]!.ID,
+      decide: () => ({ reconcilers: [], finish: (_view, changes) => changes }),
+    };
+    const checkAll = ({ store }: Manager): void => {
+      assert.deepEqual(listed(store, Object.keys(unchanged)), unchanged);
+      assert.deepEqual(store.auditRecords(), audit);
+      const { Spec, Private, JoinTokens } = store.cluster()!;
+      assert.deepEqual({ ...cluster![0], Spec, Private, JoinTokens }, cluster![0]);
+      assert.deepEqual(
+        store.list('node').map(({ ID, Spec }) => [ID, Spec]),
+        [[node![0]!.ID, node![0]!.Spec]],
+      );
+    };
+    const bed = new Bed();
+    placeOldFormat(bed.disk, '0.3.0');
+    const old = await bed.disk.list();
+    checkAll(await bed.start({ kind: 'restart' }, options));
+    await bed.untilUpgraded();
+    for (let entry = 0; entry < 50; entry += 1) await bed.clock.runFor(bed.manager.propose([]), 10_000);
+    bed.kill();
+    assert.ok((await bed.disk.list()).some((name) => name.startsWith('snapshot-') && !old.includes(name)));
+    checkAll(await bed.start({ kind: 'restart' }, options));
+    bed.kill();
+  });
 });

@@ -1,19 +1,31 @@
 /** Files written by earlier versions, in the folders beside this file (see README.md). */
+
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import type { Kind, ObjectOf } from '../../../manager/model/tables.ts';
+import { type Backup, openBackup } from '../../../proto/backup/backup-file.ts';
+import type { AuditRecord } from '../../../proto/objects/access.ts';
 import type { SimulatedDisk } from '../../simulation/effects/disk.ts';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..', '..', '..');
 const formats = join(root, 'test', 'manager', 'formats');
 
-/** A backup that 0.2.0 created, and its key. */
-export const oldBackup = { path: join(formats, '0.2.0.backup'), key: 'a key for tests only' };
+/** Opens the backup that `version` created. */
+export function openOldBackup(version: string): Promise<Backup> {
+  return openBackup(readFileSync(join(formats, `${version}.backup`)), 'a key for tests only');
+}
 
-/** Versions with a folder. */
-export const oldVersions: readonly string[] = readdirSync(formats, { withFileTypes: true })
-  .filter((entry) => entry.isDirectory())
-  .map((entry) => entry.name);
+/** What `version` itself read from its folder and its backup. */
+export function oldContents(version: string): {
+  objects: { [K in Kind]?: ObjectOf[K][] };
+  audit: AuditRecord[];
+} {
+  return JSON.parse(readFileSync(join(formats, `${version}.json`), 'utf8'));
+}
+
+/** The versions whose folders continue the cluster of 0.1.0. */
+export const oldVersions: readonly string[] = ['0.1.0', '0.1.0-release', '0.2.0'];
 
 /** The versions whose snapshots have a format that is no longer written. */
 export const oldFormats: readonly string[] = ['0.1.0'];
