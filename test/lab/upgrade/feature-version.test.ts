@@ -142,7 +142,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     if (folder) rmSync(folder, { recursive: true, force: true });
   });
 
-  it('stays at 1 while a manager runs the previous release, and both releases change users', async () => {
+  it('stays at 2 while a manager runs the previous release, and both releases change users', async () => {
     await upgrade(m1);
     await upgrade(m2);
     await createUser(m1, 'by-new', '--role', 'view');
@@ -151,7 +151,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
     assert.equal((await shoalAs('by-new', m3, 'node', 'ls')).status, 0);
     assert.equal((await shoalAs('by-old', m1, 'node', 'ls')).status, 0);
     assert.match((await shoalAs('leaver', m3, 'node', 'ls')).stderr, /is not accepted/);
-    assert.equal(await featureVersion(m1), '1');
+    assert.equal(await featureVersion(m1), '2');
   });
 
   it('rises with the last manager, and everything is there', async () => {
@@ -161,7 +161,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
       filter: (path) => !lstatSync(path).isSocket(),
     });
     await upgrade(m3);
-    await waitFor('feature version 2', boundMs, async () => (await featureVersion(m3)) === '2');
+    await waitFor('feature version 3', boundMs, async () => (await featureVersion(m3)) === '3');
     for (const manager of [m1, m3]) assert.deepEqual(await contentsOf(manager), contentsBefore);
     await checkRights(m2);
     assert.match((await shoalAs('leaver', m3, 'node', 'ls')).stderr, /is not accepted/);
@@ -174,7 +174,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
   });
 
   it('refuses an older node as a manager, and accepts it as a worker', async () => {
-    const refusal = /runs Shoal 0\.2\.0, but the managers of this cluster need Shoal 0\.3\.0 or newer/;
+    const refusal = /runs Shoal 0\.3\.0, but the managers of this cluster need Shoal 0\.4\.0 or newer/;
     assert.match((await m1.shoal('node', 'promote', 'worker')).stderr, refusal);
     assert.match((await m1.shoal('node', 'promote', 'worker', '--demote', 'm3')).stderr, refusal);
     const late = await start('late', previous);
@@ -189,7 +189,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
       async () => (await m3.shoalWith(unlockKey, 'swarm', 'unlock')).stderr + m3.log,
       (error: Error) => error.message,
     );
-    assert.match(said, /data-keys has format 2, and this shoald reads formats up to 1/);
+    assert.match(said, /data-keys has format 3, and this shoald reads formats up to 2/);
     await upgrade(m3);
     assert.deepEqual(await contentsOf(m3), contentsBefore);
   });
@@ -200,9 +200,9 @@ describe('lab: the feature version, with daemons of the previous release', funct
     cpSync(join(folder, 'older-data'), m3.dataDir, { recursive: true });
     await restart(m3, previous);
     await m3.shoalWith(unlockKey, 'swarm', 'unlock');
-    const warning = /can.t talk to m3: it runs Shoal 0\.2\.0, .* needs version 2 in this cluster: upgrade it/;
+    const warning = /can.t talk to m3: it runs Shoal 0\.3\.0, .* needs version 3 in this cluster: upgrade it/;
     await waitFor('the warning', boundMs, async () => warning.test((await m1.shoal('node', 'ls')).stderr));
-    assert.match(m3.log, /upgrade the managers that run 0\.2\.0/);
+    assert.match(m3.log, /upgrade the managers that run 0\.3\.0/);
     for (const daemon of [m1, m2, m3, worker]) await daemon.end();
   });
 
@@ -217,7 +217,7 @@ describe('lab: the feature version, with daemons of the previous release', funct
       assert.match(verified.stdout, new RegExp(`Users: +3 \\(${users}\\)`));
       const { status, stderr } = await backup(restored, 'restore', name);
       assert.equal(status, 0, stderr);
-      await waitFor('feature version 2', boundMs, async () => (await featureVersion(restored)) === '2');
+      await waitFor('feature version 3', boundMs, async () => (await featureVersion(restored)) === '3');
       assert.deepEqual(await contentsOf(restored), contentsBefore);
       await checkRights(restored);
       await restored.end();
@@ -235,6 +235,6 @@ describe('lab: the feature version, with daemons of the previous release', funct
 
   it('tells the previous release that a newer backup needs a newer release', async () => {
     const { stderr } = await backup(worker, 'verify', 'after');
-    assert.match(stderr, /the snapshot has format 3, .* run the version that wrote it, or a newer one/);
+    assert.match(stderr, /the snapshot has format 4, .* run the version that wrote it, or a newer one/);
   });
 });

@@ -16,8 +16,8 @@ import { repositoryRoot } from '../lab.ts';
 
 const run = promisify(execFile);
 
-const previousRelease = '841655db5a76a8b887f66da5b3c543795867c004';
-export const previousVersion = '0.2.0';
+const previousRelease = 'dd2471a953afa5a076721615c0b6d27c6e2d5f9b';
+export const previousVersion = '0.3.0';
 
 /**
  * Returns the path of the previous release, which is built once and then kept in node_modules/.cache. Rejects with what

@@ -61,8 +61,6 @@ describe('lab: an upgrade from the previous release', function () {
     if (missing) return this.skip();
     previous = await buildPreviousRelease();
     lab = await Lab.up(5, 'shoal-lab-upgrade');
-    // Nodes of 0.2.0 answer the DNS queries of their tasks only where the firewall lets them in.
-    await lab.allow('53/udp', 53);
     await lab.setName('outside.test', '192.0.2.80');
     await lab.script('image', 'glibc-client:lab', await realImage('glibc-client'));
     for (const host of lab.hosts) host.release = previous;
@@ -203,7 +201,6 @@ describe('lab: an upgrade from the previous release', function () {
     const failed = (logs: Output[]) => logs.map(({ stderr }) => stderr);
     const expected = failed(lookUpsBefore);
     let results: LoadResult[];
-    let returned: LabHost | undefined;
     try {
       // An agent of this release with managers of the previous one. The other worker has the opposite combination.
       await install(repositoryRoot, lab.host(4));
@@ -222,7 +219,7 @@ describe('lab: an upgrade from the previous release', function () {
       assert.deepEqual(failed(await lookUps('early')), expected);
       // The way back is open while one manager is not upgraded: to a log that this release wrote.
       const leader = await leading();
-      returned = upgraded.find((host) => host !== leader)!;
+      const returned = upgraded.find((host) => host !== leader)!;
       await createUser(returned, 'during');
       const snapshots = snapshotsTaken(returned);
       const leftOpenBefore = leftOpen();
@@ -235,9 +232,9 @@ describe('lab: an upgrade from the previous release', function () {
       // The previous release writes the cluster's object, and must keep what this release has stored in it.
       await sendSnapshots(returned);
       await install(repositoryRoot, returned);
-      assert.equal(await featureVersionAt(returned), 1);
+      assert.equal(await featureVersionAt(returned), 2);
       await install(repositoryRoot, last);
-      await waitFor('feature version 2', boundMs, async () => (await featureVersionAt(last)) === 2);
+      await waitFor('feature version 3', boundMs, async () => (await featureVersionAt(last)) === 3);
       await createUser(last, 'after');
       for (const host of managers) assert.deepEqual(await usersAt(host), ['before', 'during', 'after']);
       // A worker of the previous release gets its secret from managers with the new feature version.
@@ -258,9 +255,7 @@ describe('lab: an upgrade from the previous release', function () {
     }
     await reachesWeb('early');
     const lookUpsAfter = await lookUps('early');
-    // Going back makes some look-ups on that host fail, as docs/upgrade.md says.
-    const ofOthers = (failures: string[]) => failures.filter((_, index) => lab.hosts[index] !== returned);
-    assert.deepEqual(ofOthers(failed(lookUpsAfter)), ofOthers(expected));
+    assert.deepEqual(failed(lookUpsAfter), expected);
     for (const [index, { stdout }] of lookUpsAfter.entries())
       assert.ok(stdout.length > lookUpsBefore[index]!.stdout.length, 'the look-ups went on');
     for (const { failures, succeeded } of results) {
@@ -276,7 +271,7 @@ describe('lab: an upgrade from the previous release', function () {
       (await Promise.all(lab.hosts.map((host) => containerOf(host, 'late')))).every((id) => id === ''),
     );
     const [db] = await runningTasks(managers[0]!, 'db');
-    await waitFor('the volume of the running task to be recorded', boundMs, async () => {
+    await waitFor('the record of the running task’s volume', boundMs, async () => {
       const { NodeID, Copies } = await clientOf(managers[0]!).get<InspectedVolume>('/swarm/volumes/data');
       return NodeID === db!.NodeID && Copies.map(({ Status }) => Status).join() === 'current';
     });
