@@ -1,11 +1,12 @@
 /** Assembles the node's networking: a data plane with its DNS server, or a proxy for published ports, or nothing. */
+
 import { join } from 'node:path';
 import { within } from '../proto/runtime/runtime.ts';
-import { packageVersion } from '../proto/runtime/version.ts';
 import type { AgentOptions } from './agent-options.ts';
 import { AttachmentRequests, holdsContainers } from './network/bridge/container-attachments.ts';
 import type { TaskNetworks } from './network/bridge/task-networks.ts';
 import { DataPlane } from './network/data-plane.ts';
+import { dnsProcessVersion } from './network/dns/dns-control-protocol.ts';
 import { DnsServer } from './network/dns/dns-server.ts';
 import { DnsSupervisor } from './network/dns/dns-supervisor.ts';
 import { HostResolver } from './network/dns/host-resolver.ts';
@@ -47,7 +48,7 @@ export function createNodeNetwork(
     program === undefined
       ? new DnsServer({ clock, log })
       : new DnsSupervisor({
-          ...{ program, clock, log, folder: runDir, version: packageVersion() },
+          ...{ program, clock, log, folder: runDir, version: dnsProcessVersion },
           onLost: () => plane.onNamesLost(),
         });
   const { haproxy } = dataPlane;

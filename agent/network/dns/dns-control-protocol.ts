@@ -8,6 +8,12 @@ import type { EndpointsUpdate } from '../../../proto/generated/shoal/v1/Endpoint
 import type { DesiredDataPlane } from '../desired-state.ts';
 import type { ContainerKind, LocalContainer } from './dns-zone.ts';
 
+/**
+ * The last release that changed the DNS process, its code or its messages. Set it with each such change. An agent
+ * replaces only a process of another version, because queries fail for a moment meanwhile.
+ */
+export const dnsProcessVersion = '0.3.0';
+
 /** What the agent sends. Each message but `end` gets the response `done` with the same id. */
 export type SupervisorMessage =
   /** Answer from this state from now on. */

@@ -122,6 +122,9 @@ describe('lab: an upgrade from the previous release', function () {
   const snapshotsTaken = (host: LabHost): number =>
     readFileSync(host.logPath, 'utf8').split('from a snapshot of the leader').length - 1;
 
+  const dnsProcessesOf = async (host: LabHost): Promise<string> =>
+    (await host.exec('sh', '-c', 'grep -l "shoal-name[s]" /proc/[0-9]*/cmdline || true')).stdout;
+
   const leading = (): Promise<LabHost> => waitFor('a leader', boundMs, () => leaderHost(lab, managers[0]!));
 
   /**
@@ -130,6 +133,8 @@ describe('lab: an upgrade from the previous release', function () {
    */
   async function install(release: string, host: LabHost): Promise<string> {
     const observer = managers.includes(host) ? host : managers[0]!;
+    const dnsProcesses = await dnsProcessesOf(host);
+    assert.match(dnsProcesses, /^\/proc\/\d+\/cmdline\n$/);
     host.release = release;
     if (host === observer) {
       // The shoal command of one release with the shoald of the other.
@@ -147,10 +152,7 @@ describe('lab: an upgrade from the previous release', function () {
       const isBack = Engine.Labels?.[daemonVersionLabel] === version;
       return isBack && nodes.every(isReady) && reachable.length === managers.length;
     });
-    await waitFor(`${host.name} to have one DNS process`, boundMs, async () => {
-      const { stdout } = await host.exec('sh', '-c', 'grep -l "shoal-name[s]" /proc/[0-9]*/cmdline || true');
-      return stdout.trim().split('\n').length === 1;
-    });
+    assert.equal(await dnsProcessesOf(host), dnsProcesses, 'the DNS process is the same in both releases');
     return (await leading()).release;
   }
 
