@@ -5,6 +5,7 @@ import {
   type HostPathsRequest,
   type HostReport,
   hostPathLabel,
+  originLabel,
   type PathState,
 } from '../../proto/volumes/host-paths.ts';
 import { pathState } from '../../proto/volumes/path-state.ts';
@@ -19,9 +20,14 @@ export async function hostReport(
   { Project, Paths, Volumes }: HostPathsRequest,
 ): Promise<HostReport> {
   const all = await volumes.list();
-  const VolumePaths = all.flatMap(({ name, labels: { [hostPathLabel]: path } }) =>
-    path && Volumes.some((start) => name.startsWith(start)) ? [[name, path] as const] : [],
+  const asked = all.filter(({ name }) => Volumes.some((start) => name.startsWith(start)));
+  const VolumePaths = asked.flatMap(({ name, labels: { [hostPathLabel]: path } }) =>
+    path ? [[name, path] as const] : [],
   );
+  const origins = asked.map(({ name, labels }) => [
+    name,
+    { Directory: labels[originLabel], Project: labels[projectLabel] },
+  ]);
   // Images have the label too, but wherever they were built or pulled.
   const Leftovers = [
     ...all.filter(({ labels }) => labels[projectLabel] === Project).map(({ name }) => `volume ${name}`),
@@ -32,6 +38,7 @@ export async function hostReport(
   const isVisible = !host || (await host.sharesFiles());
   return {
     VolumePaths: Object.fromEntries(VolumePaths),
+    VolumeOrigins: Object.fromEntries(origins),
     Containers: host ? await composeContainers(host, Project, isVisible) : [],
     Leftovers,
     ...(isVisible

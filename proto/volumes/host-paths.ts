@@ -15,6 +15,12 @@ export const maxHostPaths = 2_000;
 /** The label of a volume that stands for a path of its host. Its value is that path. */
 export const hostPathLabel = 'shoal.host-path';
 
+/**
+ * The label of a volume for a relative path. Its value is `IDENTITY-PATH`, two hashes of the project's directory on the
+ * client that made the volume. Only the second changes when the directory is renamed.
+ */
+export const originLabel = 'shoal.project-directory';
+
 /** `empty`: a directory without data. `file`: everything but a directory. */
 export type PathKind = 'missing' | 'empty' | 'directory' | 'file';
 
@@ -42,6 +48,10 @@ export interface HostReport {
   readonly Problem?: string;
   /** The values of `hostPathLabel`, by the volume's name. */
   readonly VolumePaths: Readonly<Record<string, string>>;
+  /** By the volume's name: its `originLabel`, and the project for which `docker compose` has made it. */
+  readonly VolumeOrigins?: Readonly<
+    Record<string, { readonly Directory?: string | undefined; readonly Project?: string | undefined }>
+  >;
   readonly Containers: readonly ComposeContainer[];
   /** What `docker compose` has created and may outlive its containers, such as `volume shop_db`. None names a directory. */
   readonly Leftovers?: readonly string[];

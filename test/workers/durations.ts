@@ -16,6 +16,7 @@ const seconds: Readonly<Record<string, number>> = {
   'conformance/docker-cli/flags/service-flags': 63,
   'agent/network/data-plane': 60,
   'cli/compose/commands': 58,
+  'cli/compose/renamed': 40,
   'cli/clusters/cluster': 56,
   'cli/daemon/directory/truncated-files': 53,
   'cli/clusters/returning': 37,

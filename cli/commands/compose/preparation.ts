@@ -1,6 +1,7 @@
 /** Puts together what `compose up` deploys. In: its flags. Out: a compiled stack, whose built images the cluster has. It changes no service. */
 import type { CompiledStack } from '../../../proto/compose/compose.ts';
 import { buildsOf } from '../../../proto/compose/project/builds.ts';
+import type { KnownVolume } from '../../../proto/compose/project/other-volumes.ts';
 import { type Project, serviceName } from '../../../proto/compose/project/project.ts';
 import { type DeployedService, specsToDeploy } from '../../../proto/compose/project/redeploy.ts';
 import { unknownOrphans } from '../../../proto/compose/project/removal.ts';
@@ -11,7 +12,7 @@ import { printNote } from '../../output/output.ts';
 import { UsageError } from '../../usage-error.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { readFile } from '../stack/compose-files.ts';
-import { findVolume } from '../volume/volume-requests.ts';
+import { findVolume, getOtherCopies } from '../volume/volume-requests.ts';
 import { type BuildFlags, withBuiltImages } from './builds.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { resolveMounts } from './mounts/resolve-mounts.ts';
@@ -34,6 +35,7 @@ export interface PreparedStack {
   readonly attached: readonly string[];
   /** The selected services, with their mounts as the project has them. */
   readonly services: Project['services'];
+  readonly known: readonly KnownVolume[];
   /** Whether a tag that is deployed already is to be resolved again. */
   readonly pulls: boolean;
   readonly prune: boolean;
@@ -55,7 +57,9 @@ export async function prepareStack(
   const stackName = chosen.name;
   let before = await fetchStack(context, stackName);
   let deployed = await deployedServices(context, before);
-  const { project, notes } = await resolveMounts(context, chosen, {
+  const largest = whole ?? (named.length > 0 ? plugin.project() : chosen);
+  const { project, notes, known } = await resolveMounts(context, chosen, {
+    whole: largest,
     stackName,
     directory,
     unresolved: plugin.withPathsAsWritten(named),
@@ -64,7 +68,6 @@ export async function prepareStack(
   const variables = data.flatMap(({ environment }) => environment ?? []);
   // Loaded on demand, like the compiler of the stack commands.
   const { compileProject } = await import('../../../proto/compose/project/compile-project.ts');
-  const largest = whole ?? (named.length > 0 ? plugin.project() : chosen);
   const allServices = { ...largest.services, ...chosen.services };
   const environment = plugin.variables(directory, variables);
   const compiled = compileProject({ project, allServices, deployed, environment, readFile });
@@ -104,6 +107,7 @@ export async function prepareStack(
     before,
     selected,
     services: chosen.services,
+    known,
     attached: selected.filter((name) => isNamed(name) && project.services[name]?.attach !== false),
     pulls: pulled.size > 0,
     prune: orphans.length > 0,
@@ -187,7 +191,11 @@ async function checkExternalVolumes(
     const isMounted = specs.some((spec) =>
       spec.TaskTemplate.ContainerSpec.Mounts?.some(({ Source }) => Source === name),
     );
-    if (!external || !isMounted || (await findVolume(context.client(), name))) continue;
+    if (!external || !isMounted) continue;
+    const found = await findVolume(context.client(), name);
+    const copies = found && !found.ID ? await getOtherCopies(context.client()) : [];
+    const removed = copies.filter(({ Name, Status }) => Name === name && Status === 'removed');
+    if (found?.ID || (found?.Copies.length ?? 0) > removed.length) continue;
     refusals.push(
       `volumes.${key}: no node has the external volume ${name}: copy its data with \`shoal volume import\`, or start without data with \`shoal volume assign ${name} NODE --empty\``,
     );

@@ -105,7 +105,7 @@ async function up(
   const prepared = await prepareStack(context, projectFlags, services, flags);
   const { compiled, before, selected, attached, pulls, prune, hasNewImages } = prepared;
   const resolveImage = !flags.resolveImage ? 'never' : pulls ? 'always' : 'changed';
-  const complete = imageVolumeStep(context, before, prepared.services, flags);
+  const complete = imageVolumeStep(context, before, prepared, flags);
   const request = { ...flags, prune, resolveImage, complete } as const;
   if (flags.dryRun) printExited(before, selected);
   if (flags.dryRun)

@@ -128,6 +128,7 @@ function addStackRollback(stack: Command, context: Context): void {
     const done = await context
       .client()
       .post<DeployAnswer>(`${stackPath(name)}/rollback`, {}, { to: flags.to });
+    printWarnings(done.Warnings);
     report(done);
     await waitForStack(context, name, done, flags);
   });

@@ -1,5 +1,6 @@
 /** The part of `shoal volume ls` about data that no service uses, with the command that removes each. Pure. */
 import type { ListedVolume, OtherCopy, VolumeSize } from '../../../proto/api/volumes.ts';
+import { projectOf } from '../../../proto/compose/project/other-volumes.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { type Column, renderList } from '../../output/output.ts';
 import { naturalOrder } from '../../output/value-text.ts';
@@ -23,15 +24,16 @@ const columns: readonly Column<Row>[] = [
 /** Empty when nothing is left over. */
 export function leftOverTable(volumes: readonly ListedVolume[], copies: readonly OtherCopy[]): string {
   // The volumes of a stack that is down wait for its next deploy.
-  const deployed = new Set(volumes.filter(({ Users }) => Users.length > 0).map(({ Stack }) => Stack));
-  const unused = volumes.filter(
-    ({ Name, Stack, State, Users }) =>
-      Stack && deployed.has(Stack) && Users.length === 0 && State === 'ready' && !isSlotPin(Name),
-  );
+  const used = volumes.filter(({ Users }) => Users.length > 0);
+  const deployed = [...new Set(used.map((one) => projectOf(one, [])))].filter(Boolean);
+  const unused = volumes
+    .filter(({ Name, State, Users }) => Users.length === 0 && State === 'ready' && !isSlotPin(Name))
+    .map((one) => ({ ...one, Stack: projectOf(one, deployed) }))
+    .filter(({ Stack }) => deployed.includes(Stack));
   const rows: Row[] = [
     ...unused.map((one) => ({
       ...one,
-      what: `no longer mounted by stack ${one.Stack}`,
+      what: `not mounted by stack ${one.Stack}`,
       removal: `shoal volume rm ${one.Name}`,
     })),
     ...copies

@@ -31,11 +31,10 @@ function leftVolumes(before: View, service: Service): string[] {
 
 /** With the names that they have in the first slot. */
 function namedMounts({ ID, Spec }: Service): { name: string; isLocal: boolean; mount: Mount }[] {
-  const { Mounts = [] } = Spec.TaskTemplate.ContainerSpec ?? {};
-  const named = Mounts.filter(({ Type, Source }) => Type === 'volume' && Source);
-  return volumeMountsOf(Spec, ID).map(({ nameIn, isLocal }, at) => ({
-    name: nameIn(1),
-    isLocal,
-    mount: named[at]!,
-  }));
+  const { TaskTemplate } = Spec;
+  return (TaskTemplate.ContainerSpec?.Mounts ?? []).flatMap((mount) => {
+    const ContainerSpec = { ...TaskTemplate.ContainerSpec, Mounts: [mount] };
+    const found = volumeMountsOf({ ...Spec, TaskTemplate: { ...TaskTemplate, ContainerSpec } }, ID);
+    return found.map(({ nameIn, isLocal }) => ({ name: nameIn(1), isLocal, mount }));
+  });
 }

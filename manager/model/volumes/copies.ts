@@ -28,7 +28,8 @@ export function isRemovedCopy(view: View, node: ClusterNode, name: string): bool
   const removals = view.find('removedVolume', 'name', name);
   if (removals.length === 0) return false;
   const [copy, [volume]] = [copyOn(node, name), view.find('volume', 'name', name)];
-  if (!mayHoldData(copy) || (volume?.NodeID === node.ID && !volume.IsReserved)) return false;
+  if (!mayHoldData(copy) || copy.IsExternal || (volume?.NodeID === node.ID && !volume.IsReserved))
+    return false;
   return removals.some(
     ({ VolumeID, NodeIDs }) =>
       !view.get('volume', VolumeID) &&

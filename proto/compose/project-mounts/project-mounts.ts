@@ -4,8 +4,10 @@
  * choice, and refusals. No service starts empty beside data that exists or may exist. Pure.
  */
 import { isShoalError } from '../../runtime/errors.ts';
-import type { Project } from '../project/project.ts';
+import { maxHostPaths } from '../../volumes/host-paths.ts';
+import { type Project, serviceName } from '../project/project.ts';
 import { decideAbsolute, pathOnNodes } from './absolute-paths.ts';
+import { implicitVolumes, ofFormerPaths, ofOtherProjects, requireOwnVolume } from './other-data.ts';
 import { groupsOf, pinOf, requireKnownVolume, requireNoAnonymousData, volumeTie } from './placement.ts';
 import { decideRelative, type Parent, possiblePaths } from './relative-paths.ts';
 import { withMounts, withPins } from './rewrite.ts';
@@ -34,6 +36,18 @@ export function wantedVolumes({ project, stackName, sources }: Survey): string[]
     ...localVolumesOf(project, stackName).keys(),
     ...sources.map(({ relative }) => nameFor(stackName, relative)),
   ];
+}
+
+/** As wantedVolumes, with the anonymous ones and those that may have the data under another name. */
+export function askedVolumes(survey: Survey): string[] {
+  const { project, stackName, sources } = survey;
+  const others = [...ofFormerPaths(survey), ...sources.flatMap((source) => ofOtherProjects(survey, source))];
+  const names = [
+    ...wantedVolumes(survey),
+    ...Object.keys(project.services).map((key) => `${serviceName(stackName, key)}.`),
+    ...others.map(({ name }) => name),
+  ];
+  return [...new Set(names)].slice(0, maxHostPaths);
 }
 
 /** The paths to ask the nodes for. Their answers may lead to more, such as the directory where Compose ran. */
@@ -71,6 +85,8 @@ export function decideMounts(survey: Survey): ResolvedMounts {
     if (found.length === 1)
       notes.push(`volume ${name} exists on ${hostNames(found)}, and is used with its data`);
   }
+  for (const name of implicitVolumes(survey))
+    notes.push(...[attempt(`volume ${name}`, () => requireOwnVolume(survey, name)) ?? []].flat());
   for (const key of Object.keys(survey.project.services))
     attempt(`${key}:`, () => requireNoAnonymousData(survey, key));
   attempt('the mounted files', () => requireFewFiles(decided));

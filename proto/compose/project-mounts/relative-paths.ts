@@ -1,11 +1,13 @@
 /** Decides what takes the place of a relative bind mount: files that are sent along, a volume, or a path of a node. */
 
-import { hostPathLabel, type PathState } from '../../volumes/host-paths.ts';
+import { hostPathLabel, originLabel, type PathState } from '../../volumes/host-paths.ts';
 import { hashOf } from '../project/project.ts';
+import { formerDirectories, newerDataHint, requireNotRenamed } from './other-data.ts';
 import { runsAnywhere } from './project.ts';
 import { below, nameFor, normalized, type Source, splitPath } from './sources.ts';
 import {
   asFiles,
+  type Choice,
   type Decision,
   deployedMounts,
   deployedMountsOf,
@@ -66,35 +68,69 @@ export function decideRelative(survey: Survey, source: Source, parent: Parent | 
   const places = placesOf(survey, source);
   const found = places.filter(({ state }) => hasData(state));
   if (found.length > 0 || hasData(local)) return useData(survey, source, found);
+  requireNotRenamed(survey, source);
   requireNoHiddenData(survey, source, places);
   if (local?.Kind === 'missing' && !mayCreate(source))
     refuse('does not exist. Create it, or set bind.create_host_path: true');
-  const choice = { kind: 'volume', name, isNew: true, copiesImage: copiesImage(survey, source) } as const;
-  return { choice, note: `is missing or empty here and on all nodes, and becomes volume ${name}` };
+  return {
+    choice: volumeChoice(survey, source, true),
+    note: `is missing or empty here and on all nodes, and becomes volume ${name}`,
+  };
 }
 
 /** The volume from an import or an earlier deploy. One that nothing could write to has no data, and does not count. */
 function existingVolume(survey: Survey, source: Source): Decision | undefined {
   const { name, fileName } = volumeNames(survey, source);
-  const unused = hasData(survey.local.get(source.path)) ? ', and the data on this machine is not used' : '';
   const file = recordOf(survey, fileName);
   if (file) {
     requireSubpaths(survey, file.NodeID);
     const choice = { kind: 'volume', name: fileName, subpath: splitPath(source.path).name } as const;
-    return { choice, note: `is in volume ${fileName}${unused}` };
+    return { choice, note: `is in volume ${fileName}${unusedData(survey, source, fileName)}` };
   }
   const copies = hostsWithVolume(survey, name);
   const isMounted = deployedMounts(survey, source.uses).some(({ Source }) => Source === name);
   // A deploy whose tasks never started has decided nothing that is worth hiding the client's data for.
-  const isUsed = copies.length > 0 || (isMounted && !unused);
+  const isUsed = copies.length > 0 || (isMounted && !hasData(survey.local.get(source.path)));
   const record = recordOf(survey, name);
   // The command may name only the services that read it.
   const isWritten =
     writersOf(survey, source).length > 0 || deployedMountsOf(survey, name).some((one) => !one.ReadOnly);
   if (!record && !(isUsed && isWritten)) return undefined;
   const isNew = copies.length === 0 && (!record || record.State === 'ready');
-  const choice = { kind: 'volume', name, isNew, copiesImage: copiesImage(survey, source) } as const;
-  return { choice, note: `is volume ${name}${unused}` };
+  return {
+    choice: volumeChoice(survey, source, isNew),
+    note: `is volume ${name}${unusedData(survey, source, name)}`,
+  };
+}
+
+function volumeChoice(survey: Survey, source: Source, isNew: boolean): Choice {
+  const { name } = volumeNames(survey, source);
+  const [deployed] = deployedMountsOf(survey, name);
+  // Another label would restart the tasks, and an engine keeps the labels of a volume that exists.
+  const origin = deployed ? deployed.VolumeOptions?.Labels?.[originLabel] : survey.origin;
+  return { kind: 'volume', name, isNew, copiesImage: copiesImage(survey, source), origin };
+}
+
+/** Names the data that the volume hides, and the way back to it. Services may have written to the volume, so the user decides. */
+function unusedData(survey: Survey, source: Source, name: string): string {
+  const local = survey.local.get(source.path);
+  const replace = (place: Parameters<typeof importCommand>[2]) =>
+    `To replace the volume’s data with it, run \`${importCommand(survey, source, place)}\``;
+  if (!hasData(local)) {
+    const [place] = earlierPlaces(survey, source).flatMap(({ host, path = '' }) =>
+      hasData(host.report.Paths[path]) ? [{ host, path, state: host.report.Paths[path] }] : [],
+    );
+    return place
+      ? `, and the data in ${place.path} on node ${place.host.name} is not used. ${replace(place)}`
+      : '';
+  }
+  const unused = `, and the data on this machine is not used. ${replace({ path: source.path, state: local })}`;
+  const record = recordOf(survey, name);
+  if (!record || !asFiles(survey, source)) return unused;
+  const deployed = servicesOf(source.uses).flatMap((key) => deployedSpec(survey, key)?.Name ?? []);
+  const users = [...new Set([...deployed, ...record.Users.map(({ Service }) => Service)])];
+  const removal = `${users.length > 0 ? `shoal service rm ${users.join(' ')} && ` : ''}shoal volume rm ${name}`;
+  return `${unused}. To send the files along with each deploy instead, remove the volume and its data with \`${removal}\`, and deploy again`;
 }
 
 /**
@@ -177,7 +213,7 @@ function partOfParent(survey: Survey, source: Source, parent: Parent): Decision 
   if (choice.kind !== 'volume' || choice.isNew) return undefined;
   requireSubpaths(survey, recordOf(survey, choice.name)?.NodeID);
   return {
-    choice: { kind: 'volume', name: choice.name, subpath: rest },
+    choice: { kind: 'volume', name: choice.name, subpath: rest, origin: choice.origin },
     note: `${note}, and has to exist in volume ${choice.name}`,
   };
 }
@@ -195,9 +231,12 @@ export function possiblePaths(survey: Survey, source: Source, host: Host): strin
   const earlierPaths = (one: Source) =>
     [
       ...earlierPlaces(survey, one).map((place) => (place.host === host ? place.path : undefined)),
-      ...deployedMounts(survey, one.uses).map(({ Type, Source, VolumeOptions }) =>
-        Type === 'bind' ? Source : VolumeOptions?.Labels?.[hostPathLabel],
-      ),
+      // The volume of another relative path leads to that path's data, which the user has replaced.
+      ...deployedMounts(survey, one.uses)
+        .filter(({ Type, Source }) => Type === 'bind' || Source?.startsWith(volumeNames(survey, one).inPlace))
+        .map(({ Type, Source, VolumeOptions }) =>
+          Type === 'bind' ? Source : VolumeOptions?.Labels?.[hostPathLabel],
+        ),
     ].filter((path) => path !== undefined);
   // Where one path of the project was used, the others may be too.
   const directories = survey.sources
@@ -207,9 +246,11 @@ export function possiblePaths(survey: Survey, source: Source, host: Host): strin
       const paths = earlierPaths(one).filter((path) => path.endsWith(end));
       return paths.map((path) => path.slice(0, path.length - end.length));
     });
-  const paths = [...directories, ...host.report.Containers.map(({ Directory }) => Directory)].map(
-    (directory) => normalized(`${directory}/${source.relative}`),
-  );
+  const paths = [
+    ...directories,
+    ...formerDirectories(survey, host.report.VolumePaths),
+    ...host.report.Containers.map(({ Directory }) => Directory),
+  ].map((directory) => normalized(`${directory}/${source.relative}`));
   return [...new Set([source.path, ...earlierPaths(source), ...paths])].filter((one) => one.startsWith('/'));
 }
 
@@ -236,7 +277,8 @@ function useData(survey: Survey, source: Source, found: readonly Place[]): Decis
   );
   const isOnlyHere = hasData(local) && !copies.some(({ state }) => isSameFile(state, local));
   const [first] = copies;
-  if (first && copies.length === 1 && !isOnlyHere && !silent)
+  const former = first && formerNode(survey, source, found);
+  if (first && copies.length === 1 && !isOnlyHere && !silent && !former)
     return inPlaceDecision(survey, source, first, first.state?.Kind === 'file');
   const commands = [
     ...(isOnlyHere ? [importCommand(survey, source, { path: source.path, state: local })] : []),
@@ -248,9 +290,30 @@ function useData(survey: Survey, source: Source, found: readonly Place[]): Decis
     ...(silent ? [`on node ${silent.name}, which ${silent.report.Problem}`] : []),
   ];
   const isSmall = local?.files !== undefined && isOnlyHere;
+  const outdated = former ? `, which may be outdated, because its services had their data on ${former}` : '';
+  const readOnly = isSmall
+    ? 'If services only read it, add :ro to its mounts, and each deploy sends the files along. Otherwise copy'
+    : 'Copy';
   return refuse(
-    `holds data ${where.join(' and ')}. Copy ${where.length > 1 ? 'the right data' : 'it'} into a volume with ${commands.map((one) => `\`${one}\``).join(' or ')}${isSmall ? ', or add :ro to its mounts if services only read it' : ''}`,
+    `holds data ${where.join(' and ')}${outdated}. ${readOnly} ${where.length > 1 ? 'the right data' : 'it'} into a volume with ${commands.map((one) => `\`${one}\``).join(' or ')}${newerDataHint(survey, source)}`,
   );
+}
+
+/** The node on which the services have used the source, if none of `found` is there. */
+function formerNode(survey: Survey, source: Source, found: readonly Place[]): string | undefined {
+  const { inPlace } = volumeNames(survey, source);
+  const ids = [
+    ...earlierPlaces(survey, source)
+      .filter(({ path }) => path !== undefined)
+      .map(({ host }) => host.id),
+    ...source.uses
+      .filter((use) => deployedMounts(survey, [use]).some(({ Source }) => Source?.startsWith(inPlace)))
+      .flatMap(({ service }) => deployedNode(survey, service) ?? []),
+    ...survey.records.filter(({ Name }) => Name.startsWith(inPlace)).map(({ NodeID }) => NodeID),
+  ];
+  if (ids.length === 0 || found.some(({ host }) => ids.includes(host.id))) return undefined;
+  const host = survey.hosts.find(({ id }) => ids.includes(id));
+  return host ? `node ${host.name}` : 'a node that has left the cluster';
 }
 
 function importCommand(
@@ -262,7 +325,8 @@ function importCommand(
   const isFile = state?.Kind === 'file';
   const name = isFile ? names.fileName : names.name;
   // Tasks that only read have left empty volumes of the name.
-  const [holder] = hostsWithVolume(survey, name);
+  const record = recordOf(survey, name);
+  const [holder] = record ? [] : hostsWithVolume(survey, name);
   const missing = survey.sources.filter(
     (one) => !host && below(path, one.path) && survey.local.get(one.path)?.Kind === 'missing',
   );
@@ -270,7 +334,7 @@ function importCommand(
     ...(holder ? [`shoal volume assign ${name} ${holder.name}`] : []),
     ...(missing.length > 0 ? [`mkdir -p ${missing.map((one) => quoted(one.path)).join(' ')}`] : []),
   ];
-  const command = `shoal volume import ${holder ? '--force ' : ''}${name}`;
+  const command = `shoal volume import ${holder || record ? '--force ' : ''}${name}`;
   if (!isFile && !host) return [...first, `${command} ${quoted(path)}`].join(' && ');
   const file = splitPath(path);
   const tar = `tar -C ${quoted(isFile ? file.directory : path)} -cf - ${quoted(isFile ? `./${file.name}` : '.')}`;
@@ -289,7 +353,7 @@ function requireNoHiddenData(survey: Survey, source: Source, places: readonly Pl
   const [earlier] = earlierPlaces(survey, source);
   if (earlier)
     refuse(
-      `was ${earlier.path} on node ${earlier.host.name}, and is missing there. Bring it back or create it again, ${ways}`,
+      `was ${earlier.path} on node ${earlier.host.name}, and is missing there. Bring it back, or start without data with \`shoal volume assign ${name} ${earlier.host.name} --empty\``,
     );
   const isLost =
     deployed.some(({ Source }) => Source?.startsWith(inPlace)) ||

@@ -1,5 +1,5 @@
 /** Writes the decisions about mounts and nodes into the project, in the form that Compose prints. */
-import { hostPathLabel } from '../../volumes/host-paths.ts';
+import { hostPathLabel, originLabel } from '../../volumes/host-paths.ts';
 import type {
   FileReference,
   Project,
@@ -135,8 +135,8 @@ class Rewrite {
       ...(!isWritable && { read_only: true }),
     };
     if (choice.kind === 'volume') {
-      this.objects.volumes[key] = { name };
-      const { copiesImage, subpath } = choice;
+      const { copiesImage, subpath, origin } = choice;
+      this.objects.volumes[key] = { name, ...(origin && { labels: { [originLabel]: origin } }) };
       return { ...mount, volume: { nocopy: !copiesImage, ...(subpath && { subpath: escaped(subpath) }) } };
     }
     const file = choice.isFile ? splitPath(choice.path) : undefined;

@@ -5,6 +5,7 @@ import { matchesConstraints, parseConstraints } from '../../options/placement-co
 import { slotPinName } from '../../options/volume-mounts.ts';
 import { ShoalError } from '../../runtime/errors.ts';
 import type { NodeReport, PathState } from '../../volumes/host-paths.ts';
+import type { KnownVolume } from '../project/other-volumes.ts';
 import type { Project, ProjectService } from '../project/project.ts';
 import { serviceName } from '../project/project.ts';
 import { below, nameFor, normalized, type Source, type Use } from './sources.ts';
@@ -43,6 +44,7 @@ export interface VolumeRecord {
   readonly NodeID: string;
   readonly Node: string;
   readonly State: string;
+  readonly Generation?: number;
   readonly Users: readonly { readonly Service: string }[];
 }
 
@@ -58,6 +60,10 @@ export interface Survey {
   readonly records: readonly VolumeRecord[];
   /** The stack's services as they are now. */
   readonly deployed: readonly ServiceSpec[];
+  /** The volumes with data of all stacks. */
+  readonly known?: readonly KnownVolume[];
+  /** The value of `originLabel` for the project's directory. */
+  readonly origin?: string | undefined;
 }
 
 /** Data that services have to run beside. */
@@ -82,6 +88,7 @@ export type Choice =
       readonly subpath?: string | undefined;
       readonly isNew?: boolean;
       readonly copiesImage?: boolean;
+      readonly origin?: string | undefined;
     }
   /** A volume that stands for a path of its node. It stays there after `compose down`, and so leads back to the data. */
   | { readonly kind: 'in-place'; readonly name: string; readonly path: string; readonly isFile: boolean }
@@ -216,10 +223,13 @@ export function writersOf({ sources, local }: Survey, source: Source): Use[] {
     .flatMap(({ uses }) => uses.filter(({ isWritable }) => isWritable));
 }
 
+/** Official images only read the scripts in these directories, and few projects write `:ro` for them. */
+const scriptDirectory = /^\/docker-entrypoint(-initdb)?\.d$/;
+
 /** The decision to send the client's files along; undefined when they count as data. */
 export function asFiles(survey: Survey, source: Source): Decision | undefined {
   const local = survey.local.get(source.path);
-  const isWritten = writersOf(survey, source).length > 0;
+  const isWritten = writersOf(survey, source).some(({ target }) => !scriptDirectory.test(target));
   if (!local?.files || !hasData(local) || (isWritten && !local.isText)) return undefined;
   const count = local.files.filter(({ isDirectory }) => !isDirectory).length;
   const what =

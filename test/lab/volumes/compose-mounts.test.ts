@@ -156,6 +156,27 @@ describe('lab: mounts of Compose projects', () => {
     assert.match(await up(project(`${own}/elsewhere/imported`, services)), /Nothing to change/);
   });
 
+  it('gets the data of a renamed directory, and gives an imported one back, by the commands that it names', async () => {
+    const write = (name: string, mode: string, style: string) =>
+      project(
+        `${own}/${name}`,
+        { app: service(['./db:/db', `./theme:/theme${mode}`]) },
+        { 'theme/style': style },
+      );
+    await follow(await refusal(write('before', '', 'v1')));
+    await up(`${own}/before`);
+    await inTask('before_app', 'echo rows > /db/rows');
+    const note = await up(write('before', ':ro', 'v2'));
+    await follow(note.slice(note.indexOf('To send the files along')));
+    await up(`${own}/before`);
+    assert.equal(await inTask('before_app', 'cat /theme/style'), 'v2');
+    await down('before');
+    fs.renameSync(`${own}/before`, `${own}/after`);
+    await follow(await refusal(`${own}/after`));
+    await up(`${own}/after`);
+    assert.equal(await inTask('after_app', 'cat /db/rows /theme/style'), 'rows\nv2');
+  });
+
   it('uses what docker compose has left on a node, also after down and from another directory', async () => {
     const services = {
       db: service(['./data:/data', './app.db:/app.db', '/cache']),

@@ -6,6 +6,7 @@ import {
   type ServiceChange,
   withImageVolumes,
 } from '../../../../proto/compose/project/image-volumes.ts';
+import { type KnownVolume, newVolumeNotes } from '../../../../proto/compose/project/other-volumes.ts';
 import { type Project, serviceName } from '../../../../proto/compose/project/project.ts';
 import { clusterDigestOf, isClusterImage } from '../../../../proto/images/cluster-images.ts';
 import { imageOf, withoutDigest } from '../../../../proto/images/resolution.ts';
@@ -17,14 +18,14 @@ import type { Context } from '../../../client/command-context.ts';
 import { printNote } from '../../../output/output.ts';
 import { printWarnings } from '../../service/service-edit.ts';
 import type { CompleteSpecs } from '../../stack/deploy.ts';
-import { explainOlderDaemon, getVolumes } from '../../volume/volume-requests.ts';
+import { explainOlderDaemon, findVolume, getVolumes } from '../../volume/volume-requests.ts';
 import { isRunning, type StackState } from '../stack-state.ts';
 
 /** `services`: those that are deployed, as the project has them. */
 export function imageVolumeStep(
   context: Context,
   before: StackState,
-  services: Project['services'],
+  { services, known }: { readonly services: Project['services']; readonly known: readonly KnownVolume[] },
   { dryRun, recreate }: { readonly dryRun?: boolean; readonly recreate: boolean },
 ): CompleteSpecs {
   const targets = new Map(
@@ -66,7 +67,15 @@ export function imageVolumeStep(
     const refusals = results.flatMap((one) => one.refusals);
     if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));
     printWarnings(results.flatMap(({ notes }) => notes));
-    return specs.map((given) => results.find(({ spec }) => spec.Name === given.Name)?.spec ?? given);
+    const complete = specs.map(
+      (given) => results.find(({ spec }) => spec.Name === given.Name)?.spec ?? given,
+    );
+    const deployed = before.services.map(({ service }) => service.Spec);
+    for (const { name, note } of newVolumeNotes(before.name, complete, deployed, known)) {
+      const found = await findVolume(client, name);
+      if (!found?.Copies.some(({ Status }) => Status === 'unknown')) printWarnings([note]);
+    }
+    return complete;
   };
 }
 

@@ -3,6 +3,7 @@ import { isUtf8 } from 'node:buffer';
 import type { Stats } from 'node:fs';
 import { lstat, readdir, readFile, realpath, stat } from 'node:fs/promises';
 import { join, sep } from 'node:path';
+import { hashOf } from '../../../../proto/compose/project/project.ts';
 import {
   isPrivate,
   type LocalFile,
@@ -25,6 +26,13 @@ export async function localPath(path: string, mayTravel: boolean): Promise<Local
   const walk = new Walk(await realpath(path));
   const isSmall = await walk.add('').catch(() => false);
   return isSmall ? { ...state, files: walk.files, isText: state.Kind === 'file' && walk.isText } : state;
+}
+
+/** The value of `originLabel`. Inodes are used again, so there is none where the file system lacks times of birth. */
+export async function originOf(directory: string): Promise<string | undefined> {
+  const found = await stat(directory, { bigint: true }).catch(() => undefined);
+  if (!found?.birthtimeNs) return undefined;
+  return `${hashOf(`${found.ino}:${found.birthtimeNs}`)}-${hashOf(await realpath(directory))}`;
 }
 
 class Walk {

@@ -4,8 +4,14 @@
  * changes nothing. proto/compose/project-mounts/ decides.
  */
 import type { ListedNode } from '../../../../proto/api/docker.ts';
+import {
+  type KnownVolume,
+  knownVolumes,
+  type ProjectNames,
+} from '../../../../proto/compose/project/other-volumes.ts';
 import type { Project } from '../../../../proto/compose/project/project.ts';
 import {
+  askedVolumes,
   decideMounts,
   wantedPaths,
   wantedVolumes,
@@ -22,44 +28,54 @@ import { isShoalError, ShoalError } from '../../../../proto/runtime/errors.ts';
 import type { HostPathsRequest, NodeReport } from '../../../../proto/volumes/host-paths.ts';
 import type { Context } from '../../../client/command-context.ts';
 import { fetchServices } from '../../service/service.ts';
-import { explainOlderDaemon, getVolumes } from '../../volume/volume-requests.ts';
-import { localPath } from './local-paths.ts';
+import { explainOlderDaemon, getOtherCopies, getVolumes } from '../../volume/volume-requests.ts';
+import { localPath, originOf } from './local-paths.ts';
 
 /** Throws a ShoalError with one line for each mount that can't be used. */
 export async function resolveMounts(
   context: Context,
   project: Project,
-  options: SourceOptions & { readonly stackName: string },
-): Promise<{ project: Project; notes: readonly string[] }> {
-  const { stackName } = options;
+  options: SourceOptions & { readonly stackName: string; readonly whole: Project },
+): Promise<{ project: Project; notes: readonly string[]; known: readonly KnownVolume[] }> {
+  const { stackName, directory, whole } = options;
   const sources = sourcesOf(project, options).filter((source) => !isSystemPath(source));
   const local = new Map<string, LocalPath>();
   for (const source of sources)
     local.set(source.path, await localPath(source.path, source.form === 'relative' || !isOutside(source)));
-  const own = { stackName, project, sources, local, hosts: [], records: [], deployed: [] };
-  const survey = await withCluster(context, own).catch((error: unknown) => {
+  const origin = await originOf(directory);
+  const own: Survey = { stackName, project, sources, local, origin, hosts: [], records: [], deployed: [] };
+  const names: ProjectNames = {
+    stackName,
+    services: Object.keys({ ...whole.services, ...project.services }),
+    volumes: [
+      ...wantedVolumes(own),
+      ...wantedVolumes({ ...own, project: whole, sources: sourcesOf(whole, { directory }) }),
+    ],
+  };
+  const survey = await withCluster(context, own, names).catch((error: unknown) => {
     // A manager of an earlier release can run a project without mounts.
     if (isShoalError(error, 'not-supported') && wantedVolumes(own).length === 0) return own;
     throw error;
   });
   const { refusals, ...resolved } = decideMounts(survey);
   if (refusals.length > 0) throw new ShoalError('failed-precondition', refusals.join('\n'));
-  return resolved;
+  return { ...resolved, known: survey.known ?? [] };
 }
 
-async function withCluster(context: Context, own: Survey): Promise<Survey> {
+async function withCluster(context: Context, own: Survey, names: ProjectNames): Promise<Survey> {
   const client = context.client();
   const records = await getVolumes(client);
   const services = await fetchServices(context, [`label=${stackLabel}=${own.stackName}`]);
   const nodes = await client.get<ListedNode[]>('/nodes');
-  const known = { ...own, records, deployed: services.map(({ Spec }) => Spec) };
+  const known = knownVolumes(names, records, await getOtherCopies(client));
+  const stored = { ...own, records, known, deployed: services.map(({ Spec }) => Spec) };
   const ask = async (Paths: readonly string[]): Promise<Survey> => {
     const Project = own.project.name;
-    const request: HostPathsRequest = { Project, Paths, Volumes: wantedVolumes(own) };
+    const request: HostPathsRequest = { Project, Paths, Volumes: askedVolumes(stored) };
     const reports = await client
       .post<NodeReport[]>('/swarm/volumes/host-paths', request)
       .catch(explainOlderDaemon);
-    return { ...known, hosts: hostsOf(nodes, reports) };
+    return { ...stored, hosts: hostsOf(nodes, reports) };
   };
   const asked = own.sources.map(({ path }) => path).filter((path) => path.startsWith('/'));
   const survey = await ask(asked);

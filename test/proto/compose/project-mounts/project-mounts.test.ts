@@ -179,6 +179,34 @@ describe('mounts of a Compose project: relative paths', () => {
     assert.match(notes[0]!, /used where it is: \/srv\/app\/data/);
   });
 
+  it('does not take another node’s directory for the one that was used in place and is gone', () => {
+    const deployed = [{ Type: 'volume', Source: `${volume}.at-0badcafe` }, 'h1'] as const;
+    const { refusal } = decide({ app }, { deployed, paths: { h2: { '/app/data': 'directory' } } });
+    assert.match(
+      refusal,
+      /on node h2, which may be outdated, because its services had their data on node h1/,
+    );
+  });
+
+  it('does not use the directory of the former path when the project mounts another', () => {
+    const VolumeOptions = { Labels: { 'shoal.host-path': '/app/data' } };
+    const deployed = [{ Type: 'volume', Source: `${volume}.at-0badcafe`, VolumeOptions }, 'h1'] as const;
+    const paths = { h1: { '/app/data': 'directory', '/app/next': 'directory' } } as const;
+    const { notes, refusal } = decide({ app: './next:/data ./data:/old' }, { deployed, paths });
+    assert.equal(refusal, '');
+    assert.match(notes.join('\n'), /\.\/next is data, and is used where it is: \/app\/next/);
+  });
+
+  it('names the commands that replace or remove a volume which hides this machine’s files', () => {
+    const situation = {
+      local: { '/app/data': smallDirectory },
+      records: { [volume]: 'h2' },
+      copies: { h1: [volume] },
+    };
+    assert.match(decide({ app }, situation).notes[0]!, /run `shoal volume import --force \S+ \/app\/data`$/);
+    assert.match(decide({ app: `${app}:ro` }, situation).notes[0]!, /`shoal volume rm shop_data-d888200a`/);
+  });
+
   it('takes a small directory for data when any service writes to it or around it', () => {
     const local = { '/app/data': smallDirectory, '/app/data/sub': smallDirectory };
     assert.equal(decide({ app: `${app}:ro` }, { local }).app.configs?.length, 1);
