@@ -16,7 +16,7 @@ import express, {
   type Response,
   Router,
 } from 'express';
-import { errorResponse } from '../../proto/api/http-errors.ts';
+import { errorResponse, unknownRoute } from '../../proto/api/http-errors.ts';
 import { EngineClient } from '../../proto/engine/engine-client.ts';
 import { lockedMessage } from '../../proto/pki/credentials.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
@@ -328,7 +328,7 @@ function versionFault({ major, minor }: { major: number; minor: number }): strin
 }
 
 const respondNotFound: RequestHandler = () => {
-  throw new ShoalError('not-found', 'page not found');
+  throw new ShoalError('not-found', unknownRoute);
 };
 
 function sendError(host: ApiHost): ErrorRequestHandler {

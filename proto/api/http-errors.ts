@@ -50,12 +50,17 @@ export function errorOfResponse(status: number, code: unknown, body: string): Sh
   return new ShoalError(foreignCode(status, message), message, { details: code ? {} : { sentCode: 'none' } });
 }
 
+/** Docker's message for an unknown route, which all releases send. */
+export const unknownRoute = 'page not found';
+
 /**
- * Whether the daemon lacks a route that 0.3.0 added. Daemons that have such a route send a code with every error. It
- * says nothing about older routes, where a missing object has no code either.
+ * Whether the daemon lacks a route that 0.3.0 or a later release added. Daemons that have such a route send a code with
+ * every error. It says nothing about older routes, where a missing object has no code either.
  */
 export function lacksRoute(error: unknown): boolean {
-  return isShoalError(error, 'not-found') && error.details.sentCode === 'none';
+  return (
+    isShoalError(error, 'not-found') && (error.details.sentCode === 'none' || error.message === unknownRoute)
+  );
 }
 
 /** Docker Engines and daemons up to 0.2.0 send no code, and only their message tells a conflict from other failures. */

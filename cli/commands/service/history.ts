@@ -5,6 +5,7 @@ import type { HistoryEntry } from '../../../proto/api/services.ts';
 import type { Service } from '../../../proto/objects/objects.ts';
 import { type Context, listOptions } from '../../client/command-context.ts';
 import { type Column, type ListOptions, printList } from '../../output/output.ts';
+import { printWarnings } from './service-edit.ts';
 
 const columns: readonly Column<HistoryEntry>[] = [
   { heading: 'NUMBER', field: 'Number', value: numberOf },
@@ -12,8 +13,6 @@ const columns: readonly Column<HistoryEntry>[] = [
   { heading: 'WHO', field: 'By', value: (row) => row.By },
   { heading: 'WHAT', field: 'What', value: (row) => row.What },
 ];
-
-import { printWarnings } from './service-edit.ts';
 
 /** Entries that can't be rolled back to as a whole have no number. */
 function numberOf({ Number: number, IsKept }: HistoryEntry): string {

@@ -25,12 +25,14 @@ describe('proto/api/http-errors', () => {
     assert.deepEqual(JSON.parse(body), { message: 'rpc error: code = NotFound desc = gone' });
   });
 
-  it('tells a daemon without the route from a missing object, whatever the message is', () => {
+  it('tells a daemon without the route from a missing object', () => {
     for (const [status, code, message, expected] of [
       [404, undefined, 'page not found', true],
       [404, null, 'Not Found', true],
-      [404, 'not-found', 'page not found', false],
-      [404, 'of-a-later-release', 'page not found', false],
+      // As 0.3.0 answers.
+      [404, 'not-found', 'page not found', true],
+      [404, 'not-found', 'volume page not found', false],
+      [404, 'of-a-later-release', 'volume page not found', false],
       [503, undefined, 'page not found', false],
     ] as const)
       assert.equal(lacksRoute(errorOfResponse(status, code, message)), expected, `${status} ${code}`);
