@@ -44,7 +44,7 @@ export interface AgentOptions {
   readonly managers: readonly string[];
   /**
    * Directories of the daemon: the task store is in <dataDir>/agent, files of tasks are in <runDir>/files (in
-   * memory).
+   * memory), and those that tasks may write in <dataDir>/agent/files.
    */
   readonly dataDir: string;
   readonly runDir: string;

@@ -61,7 +61,9 @@ export class Agent {
     const { clock, random, log, engine } = options;
     this.#options = options;
     this.#taskStore = options.taskStore ?? new FileTaskStore(join(options.dataDir, 'agent'), log);
-    this.#files = options.files ?? new TmpfsTaskFiles(join(options.runDir, 'files'), engine);
+    this.#files =
+      options.files ??
+      new TmpfsTaskFiles(join(options.runDir, 'files'), join(options.dataDir, 'agent', 'files'), engine);
     this.#remotes = new Remotes(random, options.managers);
     const nodeId = (): string => this.#nodeId;
     const reporter = new StatusReporter(clock, log, nodeId);

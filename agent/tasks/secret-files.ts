@@ -3,11 +3,14 @@
  * directory for each task in memory (a tmpfs), and the path of each file in the container. Secrets are never
  * written to a disk: when the directory is not in memory and no tmpfs can be mounted there, the task is
  * rejected. The files are deleted with the task.
+ *
+ * Files that a container may write (hosts and resolv.conf) are on disk, as the engine's own are. In memory, a
+ * container could fill the host's /run through them.
  */
 import { isUtf8 } from 'node:buffer';
 import { execFile } from 'node:child_process';
 import { chmod, chown, mkdir, open, readdir, readFile, rm, statfs, writeFile } from 'node:fs/promises';
-import { isAbsolute, join } from 'node:path';
+import { dirname, isAbsolute, join } from 'node:path';
 import { promisify } from 'node:util';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { expand } from '../../proto/syntax/template.ts';
@@ -43,6 +46,7 @@ export interface PlannedFile {
   readonly gid: number;
   /** Permission bits. */
   readonly mode: number;
+  /** Such a file is kept on disk, so it must not contain a secret. */
   readonly isWritable?: boolean;
   /** The engine has a file of its own for the target. The container keeps that where SELinux would deny it ours. */
   readonly replacesEngineFile?: boolean;
@@ -184,16 +188,21 @@ function encodingFor(contents: readonly Uint8Array[]): Encoding {
   };
 }
 
-/** Files in a directory where a tmpfs is mounted unless it is in memory already. */
+/** Files in a directory where a tmpfs is mounted unless it is in memory already, and writable files on disk. */
 export class TmpfsTaskFiles implements TaskFiles {
   readonly #folder: string;
+  readonly #diskFolder: string;
   readonly #engine: Pick<Engine, 'describe'> | undefined;
   #ready: Promise<void> | undefined;
 
-  /** `folder`: a directory that only the agent uses, e.g. /run/shoal/files. `engine` knows how containers' ids map to the host's. */
-  constructor(folder: string, engine?: Pick<Engine, 'describe'>) {
+  /**
+   * `folder` (e.g. /run/shoal/files) and `diskFolder` are directories that only the agent uses. `engine` knows how
+   * containers' ids map to the host's.
+   */
+  constructor(folder: string, diskFolder: string, engine?: Pick<Engine, 'describe'>) {
     this.#engine = engine;
     this.#folder = folder;
+    this.#diskFolder = diskFolder;
   }
 
   async write(taskId: string, files: readonly PlannedFile[]): Promise<readonly FileMount[]> {
@@ -206,13 +215,12 @@ export class TmpfsTaskFiles implements TaskFiles {
     // The engine is asked each time, because it may have been restarted with other settings.
     const engine = await this.#engine?.describe();
     const root = engine?.remappedRoot ?? { uid: 0, gid: 0 };
-    const folder = join(this.#folder, taskId);
-    await rm(folder, { recursive: true, force: true });
-    await mkdir(folder, { mode: 0o700 });
+    await this.remove(taskId);
     const mounts: FileMount[] = [];
     for (const [index, file] of files.entries()) {
       if (file.replacesEngineFile && engine?.usesSelinux) continue;
-      const source = join(folder, String(index));
+      const source = this.#sourceOf(taskId, index, file);
+      await mkdir(dirname(source), { recursive: true, mode: 0o700 });
       await writeFile(source, file.data, { mode: 0o600 });
       if (process.getuid?.() === 0) await chown(source, root.uid + file.uid, root.gid + file.gid);
       await chmod(source, file.mode);
@@ -223,8 +231,9 @@ export class TmpfsTaskFiles implements TaskFiles {
 
   async rewrite(taskId: string, files: readonly PlannedFile[]): Promise<void> {
     const isRoot = process.getuid?.() === 0;
-    for (const [index, { data, mode }] of files.entries()) {
-      const source = join(this.#folder, taskId, String(index));
+    for (const [index, planned] of files.entries()) {
+      const { data, mode } = planned;
+      const source = this.#sourceOf(taskId, index, planned);
       // The file must not be replaced, because a container's mount refers to this very file.
       if (!isRoot) await chmod(source, 0o600);
       const file = await open(source, 'r+');
@@ -239,17 +248,24 @@ export class TmpfsTaskFiles implements TaskFiles {
   }
 
   async remove(taskId: string): Promise<void> {
-    await rm(join(this.#folder, taskId), { recursive: true, force: true });
+    for (const folder of [this.#folder, this.#diskFolder])
+      await rm(join(folder, taskId), { recursive: true, force: true });
   }
 
   async list(): Promise<readonly string[]> {
-    return readdir(this.#folder).catch(() => []);
+    const lists = [this.#folder, this.#diskFolder].map((folder) => readdir(folder).catch(() => []));
+    return [...new Set((await Promise.all(lists)).flat())];
   }
 
   async clear(): Promise<void> {
     for (const taskId of await this.list()) await this.remove(taskId);
+    await rm(this.#diskFolder, { recursive: true, force: true });
     await removeFromMemory(this.#folder);
     this.#ready = undefined;
+  }
+
+  #sourceOf(taskId: string, index: number, { isWritable }: PlannedFile): string {
+    return join(isWritable ? this.#diskFolder : this.#folder, taskId, String(index));
   }
 }
 

@@ -79,7 +79,7 @@ describe('files of secrets and configs', () => {
   it('are written to memory only and deleted with the task', async function () {
     if (process.getuid?.() !== 0) return this.skip();
     const folder = mkdtempSync(join(tmpdir(), 'shoal-files-'));
-    const files = new TmpfsTaskFiles(join(folder, 'files'));
+    const files = new TmpfsTaskFiles(join(folder, 'files'), join(folder, 'disk'));
     try {
       const [mount] = await files.write('t1', [
         { target: '/run/secrets/key', data: Buffer.from('hush'), uid: 7, gid: 8, mode: 0o400 },
@@ -97,6 +97,39 @@ describe('files of secrets and configs', () => {
       assert.equal(existsSync(join(folder, 'files')), false);
       rmSync(folder, { recursive: true });
     }
+  });
+
+  it('that a container may write are on disk, where it can’t fill the host’s /run', async () => {
+    const memory = mkdtempSync('/dev/shm/shoal-files-');
+    const disk = mkdtempSync(join(tmpdir(), 'shoal-files-'));
+    const files = new TmpfsTaskFiles(memory, disk);
+    const file = (target: string, text: string) => ({
+      target,
+      data: Buffer.from(text),
+      uid: 0,
+      gid: 0,
+      mode: 0o644,
+    });
+    const planned = (hosts: string) => [
+      file('/run/secrets/key', 'hush'),
+      { ...file('/etc/resolv.conf', 'options ndots:2'), isWritable: true },
+      { ...file('/etc/hosts', hosts), isWritable: true },
+    ];
+    try {
+      const sources = (await files.write('t1', planned(''))).map(({ source }) => source);
+      assert.deepEqual(sources, [join(memory, 't1/0'), join(disk, 't1/1'), join(disk, 't1/2')]);
+      assert.equal(statSync(join(disk, 't1')).mode & 0o7777, 0o700);
+      await files.rewrite('t1', planned('10.0.0.2 web'));
+      assert.equal(readFileSync(sources[2]!, 'utf8'), '10.0.0.2 web');
+      // A reboot leaves only the files on disk.
+      rmSync(join(memory, 't1'), { recursive: true });
+      assert.deepEqual(await files.list(), ['t1']);
+      await files.remove('t1');
+      assert.deepEqual(readdirSync(disk), []);
+    } finally {
+      await files.clear();
+    }
+    assert.deepEqual([memory, disk].filter(existsSync), []);
   });
 
   it('are available to the task, and never stored on disk', async () => {
@@ -167,7 +200,7 @@ describe('rotation of secrets and configs', () => {
     const folder = mkdtempSync('/dev/shm/shoal-selinux-');
     const hosts = { target: '/etc/hosts', data: Buffer.from(''), uid: 0, gid: 0, mode: 0o644 };
     for (const usesSelinux of [false, true]) {
-      const files = new TmpfsTaskFiles(folder, {
+      const files = new TmpfsTaskFiles(folder, join(folder, 'disk'), {
         describe: async () => ({ usesSelinux }) as EngineDescription,
       });
       const mounts = await files.write('t1', [{ ...hosts, isWritable: true, replacesEngineFile: true }]);
@@ -182,7 +215,7 @@ describe('rotation of secrets and configs', () => {
   it('does not replace the file that the container has mounted', async function () {
     if (process.getuid?.() !== 0) return this.skip();
     const folder = mkdtempSync('/dev/shm/shoal-rotation-');
-    const files = new TmpfsTaskFiles(folder);
+    const files = new TmpfsTaskFiles(folder, join(folder, 'disk'));
     const planned = (text: string) => [
       { target: '/run/secrets/key', data: Buffer.from(text), uid: 0, gid: 0, mode: 0o444 },
     ];

@@ -109,6 +109,36 @@ describe('lab: an engine with userns-remap', () => {
     await webAnswers(lab, await containerOf(host, 'web'));
   });
 
+  it('what a task writes to its hosts and resolv.conf files takes no space in the host’s /run', async () => {
+    await create(
+      host,
+      'writer',
+      '--network',
+      'app',
+      '--publish',
+      '8081:80',
+      '--dns-option',
+      'ndots:2',
+      ...idle,
+    );
+    const container = await containerOf(host, 'writer');
+    const megabytes = async (path: string) =>
+      Number.parseInt((await host.exec('du', '-smx', path)).stdout, 10);
+    const files = `${host.dataDir}/agent/files`;
+    const before = await megabytes('/run');
+    await runInContainer(
+      host,
+      container,
+      'sh',
+      '-c',
+      'head -c 8m /dev/zero | tee -a /etc/hosts >>/etc/resolv.conf',
+    );
+    assert.ok((await megabytes('/run')) < before + 4);
+    assert.ok((await megabytes(files)) >= 16);
+    await host.shoal('service', 'rm', 'writer');
+    await waitFor('its files to be removed', 60_000, async () => (await megabytes(files)) < 4);
+  });
+
   it('a task can write to a new volume, which has a marker outside of its data', async () => {
     await create(host, 'keeper', '--mount', 'type=volume,source=kept,target=/data', ...idle);
     const container = await containerOf(host, 'keeper');
