@@ -1,5 +1,8 @@
 /** Tells the managers what this host has of a compose project: paths with data, and what `docker compose` has created. */
-import { messageOf } from '../../proto/runtime/errors.ts';
+import pLimit from 'p-limit';
+import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { runProgram } from '../../proto/runtime/run-program.ts';
+import { type Clock, withTimeout } from '../../proto/runtime/runtime.ts';
 import {
   type ComposeContainer,
   type HostPathsRequest,
@@ -8,15 +11,17 @@ import {
   originLabel,
   type PathState,
 } from '../../proto/volumes/host-paths.ts';
-import { pathState } from '../../proto/volumes/path-state.ts';
+import { identityOfFile, pathState, placeholders } from '../../proto/volumes/path-state.ts';
 import type { EngineHost } from '../engine/engine-volumes.ts';
 import type { VolumeContext } from './handler-types.ts';
 
 const projectLabel = 'com.docker.compose.project';
 const directoryLabel = `${projectLabel}.working_dir`;
+/** The manager waits 10 s for the whole report. */
+const pathsTimeoutMs = 7_000;
 
 export async function hostReport(
-  { engine, volumes }: VolumeContext,
+  { engine, volumes, clock }: VolumeContext,
   { Project, Paths, Volumes }: HostPathsRequest,
 ): Promise<HostReport> {
   const all = await volumes.list();
@@ -42,23 +47,53 @@ export async function hostReport(
     Containers: host ? await composeContainers(host, Project, isVisible) : [],
     Leftovers,
     ...(isVisible
-      ? await statesOf(Paths)
+      ? await statesOf(Paths, clock)
       : { Paths: {}, Problem: 'runs shoald where it can’t see the host’s files, such as in a container' }),
   };
 }
 
-async function statesOf(paths: readonly string[]): Promise<Pick<HostReport, 'Paths' | 'Problem'>> {
+export async function statesOf(
+  paths: readonly string[],
+  clock: Clock,
+): Promise<Pick<HostReport, 'Paths' | 'Problem'>> {
   const Paths: Record<string, PathState> = {};
   let Problem: string | undefined;
-  // One at a time, so that a file server that hangs blocks only one thread.
-  for (const path of paths) {
-    try {
-      Paths[path] = await pathState(path);
-    } catch (error) {
-      Problem = `can’t examine a path (${messageOf(error)})`;
-    }
-  }
+  const limit = pLimit(8);
+  await withTimeout({ clock }, pathsTimeoutMs, 'its file system does not answer', (signal) =>
+    Promise.all(
+      paths.map(async (path) => {
+        try {
+          Paths[path] = await limit(() => stateByFind(path, clock, signal));
+        } catch (error) {
+          Problem ??= `can’t examine a path (${path}: ${messageOf(error)})`;
+        }
+      }),
+    ),
+  );
   return Problem ? { Paths, Problem } : { Paths };
+}
+
+/** As `pathState`, but in another process: a share that hangs would block the threads that also write Raft's log. */
+async function stateByFind(path: string, clock: Clock, signal: AbortSignal): Promise<PathState> {
+  // find would take any other word for an expression.
+  if (!path.startsWith('/')) throw new ShoalError('invalid-argument', 'it is not absolute');
+  const find = async (...expression: string[]): Promise<string> => {
+    const { status, stdout, stderr } = await runProgram(
+      ['find', '-H', path, ...expression],
+      { clock, signal },
+      'findutils',
+    );
+    if (status === 0 || /(No such file or|Not a) directory$/.test(stderr)) return stdout;
+    throw new ShoalError('failed-precondition', stderr.split(': ').at(-1) ?? '');
+  };
+  const [type, file = ''] = (await find('-maxdepth', '0', '-printf', '%y %D:%i')).split(' ');
+  // Only a link that leads nowhere keeps its own type.
+  if (!type || type === 'l') return { Kind: 'missing' };
+  const identity = await identityOfFile(file);
+  if (type !== 'd') return { Kind: 'file', ...identity };
+  const others = [...placeholders].flatMap((name) => ['!', '-name', name]);
+  const entry = await find('-mindepth', '1', '-maxdepth', '1', ...others, '-print', '-quit');
+  return { Kind: entry ? 'directory' : 'empty', ...identity };
 }
 
 async function composeContainers(

@@ -11,13 +11,14 @@ import { readBackupHead } from '../../proto/backup/backup-file.ts';
 import { readBackupCredentials } from '../../proto/backup/backup-secret.ts';
 import { clusterEntry, clusterRepository, Restic } from '../../proto/backup/restic.ts';
 import { type Snapshot, shortId, snapshotsMatching } from '../../proto/backup/snapshot-tags.ts';
-import type { BackupState } from '../../proto/objects/objects.ts';
+import type { UploadedBackup } from '../../proto/objects/volume.ts';
 import { isBackupTarget, targetForm, withoutEndSlash } from '../../proto/options/backup-options.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Context } from '../client/command-context.ts';
 import { type Column, print, printList, printNote } from '../output/output.ts';
 import { binarySize } from '../output/value-text.ts';
+import { type CheckFlags, checkOf, reportCheck, withCheckFlags } from './volume/backup-checks.ts';
 
 interface TargetFlags {
   target: string;
@@ -33,15 +34,15 @@ const columns: readonly Column<Snapshot>[] = [
 ];
 
 export function addTargetCommands(backup: Command, context: Context): void {
-  backup
-    .command('upload')
+  withCheckFlags(backup.command('upload'))
     .description("save the state of the running cluster to the cluster's backup target")
-    .action(async () => {
+    .action(async (flags: CheckFlags) => {
       const saved = await context
         .client()
-        .post<NonNullable<BackupState['LastSuccess']>>('/swarm/backups', undefined);
+        .post<UploadedBackup>('/swarm/backups', undefined, { check: checkOf(flags) });
       print(`The cluster is saved as snapshot ${saved.Snapshot} (${binarySize(saved.Bytes)}).`);
       if (saved.Warning) printNote(`old snapshots were not removed: ${saved.Warning}`);
+      reportCheck({ ...saved, LastSuccess: saved }, flags, 'the cluster', 'shoal backup upload');
     });
   withTarget(backup.command('snapshots'))
     .description("list the cluster's backups in a backup target (no cluster needed)")

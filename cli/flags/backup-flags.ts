@@ -1,6 +1,10 @@
 /** The flags of `swarm update` for the backup target and the cluster's own backups. Each sets a label of the cluster. */
 import type { Command } from 'commander';
-import { backupSettingLabels, defaultRetentionText } from '../../proto/options/backup-options.ts';
+import {
+  backupSettingLabels,
+  defaultCheckSchedule,
+  defaultRetentionText,
+} from '../../proto/options/backup-options.ts';
 
 export interface BackupFlags {
   backupTarget?: string;
@@ -8,6 +12,7 @@ export interface BackupFlags {
   backupSchedule?: string;
   backupTimezone?: string;
   backupKeep?: string;
+  backupCheck?: string;
 }
 
 export const backupKeysNote = `
@@ -29,7 +34,11 @@ export function addBackupFlags(command: Command): void {
       '--backup-schedule <schedule>',
       "cron schedule for backups of the cluster's own state (empty: none)",
     )
-    .option('--backup-timezone <name>', 'time zone of that schedule (default UTC)')
+    .option(
+      '--backup-check <schedule>',
+      `cron schedule for checks of all repositories, made by their next backup (default ${defaultCheckSchedule})`,
+    )
+    .option('--backup-timezone <name>', 'time zone of these schedules (default UTC)')
     .option(
       '--backup-keep <rules>',
       `which backups of the cluster's own state are kept (default ${defaultRetentionText})`,
@@ -37,7 +46,7 @@ export function addBackupFlags(command: Command): void {
 }
 
 export function backupLabelsOf(flags: BackupFlags): Record<string, string> {
-  const { target, secret, schedule, timezone, keep } = backupSettingLabels;
+  const { target, secret, schedule, timezone, keep, check } = backupSettingLabels;
   const values = {
     [target]: flags.backupTarget,
     // Removing the target removes what depends on it.
@@ -45,6 +54,7 @@ export function backupLabelsOf(flags: BackupFlags): Record<string, string> {
     [schedule]: flags.backupSchedule ?? (flags.backupTarget === '' ? '' : undefined),
     [timezone]: flags.backupTimezone,
     [keep]: flags.backupKeep,
+    [check]: flags.backupCheck,
   };
   return Object.fromEntries(
     Object.entries(values).flatMap(([label, value]) => (value === undefined ? [] : [[label, value]])),

@@ -48,9 +48,8 @@ export class ResticProgram {
     this.location = `${options.access.target}/${options.repository}`;
   }
 
-  async run(args: readonly string[], call: CallOptions = {}): Promise<ProgramResult> {
-    const { access, clock, cacheDirectory } = this.options;
-    const { wrapper = [], position, signal = this.options.signal, ...streams } = call;
+  run(args: readonly string[], { wrapper = [], ...call }: CallOptions = {}): Promise<ProgramResult> {
+    const { access, cacheDirectory } = this.options;
     const inherited = Object.entries(process.env).filter(([name]) => inheritedVariable.test(name));
     const environment = {
       ...(Object.fromEntries(inherited) as Record<string, string>),
@@ -60,14 +59,26 @@ export class ResticProgram {
       PWD: workingDirectory,
     };
     const cache = cacheDirectory ? ['--cache-dir', cacheDirectory, '--cleanup-cache'] : ['--no-cache'];
+    return this.#watched([...wrapper, 'restic', ...cache, ...args], { ...call, environment });
+  }
+
+  /** Runs a script for a repository in a directory, whose path is $0. */
+  shell(script: string, ...args: string[]): Promise<ProgramResult> {
+    return this.#watched(['/bin/sh', '-c', script, this.location, ...args], {});
+  }
+
+  async #watched(
+    command: readonly string[],
+    { position, signal = this.options.signal, ...options }: CallOptions & Pick<ProgramOptions, 'environment'>,
+  ): Promise<ProgramResult> {
+    const { clock } = this.options;
     const stalled = new AbortController();
     const message = `restic made no progress with ${this.location} for ${stallMinutes} minutes: check the connection to the target`;
     let watch: Timer | undefined;
     try {
-      return await runProgram([...wrapper, 'restic', ...cache, ...args], {
-        ...streams,
+      return await runProgram(command, {
+        ...options,
         clock,
-        environment,
         signal: signal ? AbortSignal.any([signal, stalled.signal]) : stalled.signal,
         onStart(pid) {
           watch = watchProgress(clock, pid, position, () =>
@@ -98,7 +109,10 @@ export class ResticProgram {
       return new ShoalError('failed-precondition', message);
     }
     const code = /no space left|quota exceeded/i.test(result.stderr) ? 'disk-full' : 'failed-precondition';
-    return new ShoalError(code, `restic failed for ${location}: ${this.reasonOf(result)}`);
+    const advice = /invalid data returned|ciphertext verification failed/.test(result.stderr)
+      ? '. The repository is damaged: restore another snapshot, or make a backup with --repair'
+      : '';
+    return new ShoalError(code, `restic failed for ${location}: ${this.reasonOf(result)}${advice}`);
   }
 
   /** restic's last lines, without stack traces and repeated attempts. A server may repeat a key in its error. */

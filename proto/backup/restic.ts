@@ -8,6 +8,7 @@ import { isS3Target, type Retention } from '../options/backup-options.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { type ProgramResult, runProgram } from '../runtime/run-program.ts';
 import { withTimeout } from '../runtime/runtime.ts';
+import { findDamage, lacksData, removeDamagedData } from './restic-checks.ts';
 import { runLocking } from './restic-locks.ts';
 import { type ResticOptions, ResticProgram } from './restic-program.ts';
 import { parseSnapshots, type Snapshot, type SnapshotFacts, tagOf, tagsOf } from './snapshot-tags.ts';
@@ -23,6 +24,12 @@ const outputLength = 4_000;
 /** The errors for a file that was removed, or replaced with one of another type, after restic had listed it. */
 const vanished =
   /(no such file or directory|not a directory|too many levels of symbolic links|changed type, refusing to archive|readlink .*: invalid argument)$/i;
+/**
+ * restic must write a lock and an index before it can delete anything, so a repository in a directory has a file that is
+ * given up when the target is full. Its content is random, because the file system may compress.
+ */
+const reserveFile = '"$0/shoal-reserve"';
+const makeReserve = `[ -e ${reserveFile} ] || head -c 524288 /dev/urandom >${reserveFile} || rm -f ${reserveFile}`;
 const unconfinedStatus = 99;
 /**
  * restic opens files by their paths, so a task could replace a directory with a link to the host's files while restic is
@@ -43,6 +50,7 @@ export function volumeRepository(name: string): string {
 export class Restic {
   readonly location: string;
   readonly #program: ResticProgram;
+  #isRepairing = false;
 
   constructor(options: ResticOptions) {
     this.#program = new ResticProgram(options);
@@ -73,6 +81,7 @@ export class Restic {
   async open(): Promise<Snapshot[]> {
     const snapshots = await this.snapshots();
     if (!snapshots) this.#program.outputOf(await this.#program.run(['init']));
+    if (!isS3Target(this.location)) await this.#program.shell(makeReserve);
     return snapshots ?? [];
   }
 
@@ -85,10 +94,11 @@ export class Restic {
     const program = this.#program;
     // With --json, release 0.14 leaves out the reasons of errors.
     const flags = ['--host', hostName, '--tag', tagsOf(facts).join(','), '--one-file-system'];
+    if (isCopy || this.#isRepairing) flags.push('--force');
     let output = '';
     let hasVanished = false;
     let unread: string | undefined;
-    const result = await runLocking(program, ['backup', ...flags, ...(isCopy ? ['--force'] : []), entry], {
+    const result = await runLocking(program, ['backup', ...flags, '--', entry], {
       directory,
       wrapper: isCopy ? [] : ['unshare', '--mount', '--propagation=slave', 'sh', '-c', withoutLinks, entry],
       position: () => output.match(/\d+ files .*, total \d+/g)?.at(-1) ?? '',
@@ -124,12 +134,44 @@ export class Restic {
   }
 
   /** Removes the snapshots of this cluster, stack and series that no rule keeps, and then the data that only they had. */
-  async applyRetention(retention: Retention, { cluster, stack, series }: SnapshotFacts): Promise<void> {
-    const rules = Object.entries(retention).map(([rule, count]) => `--keep-${rule}=${count}`);
-    if (rules.length === 0) return;
-    const tags = [tagOf('cluster', cluster), tagOf('stack', stack), tagOf('series', series)];
-    const own = ['--tag', tags.join(','), '--group-by', 'host'];
-    await this.#change(['forget', '--quiet', '--prune', ...own, ...rules]);
+  async applyRetention(retention: Retention, facts: SnapshotFacts): Promise<void> {
+    const flags = retentionFlags(retention, facts);
+    if (flags) await this.#change(['forget', '--quiet', '--prune', ...flags]);
+  }
+
+  /** The ids of the snapshots that `applyRetention` would remove. */
+  async expired(retention: Retention, facts: SnapshotFacts): Promise<string[]> {
+    const flags = retentionFlags(retention, facts);
+    if (!flags) return [];
+    const result = await this.#program.run(['forget', '--dry-run', '--no-lock', '--json', ...flags]);
+    const groups = JSON.parse(this.#program.outputOf(result) || 'null') as
+      | { remove: { id: string }[] | null }[]
+      | null;
+    return (groups ?? []).flatMap(({ remove }) => remove ?? []).map(({ id }) => id);
+  }
+
+  /** Removes the snapshots and all files that no snapshot needs. It rewrites no data, so it works on a full target. */
+  async freeSpace(ids: readonly string[]): Promise<void> {
+    if (!isS3Target(this.location)) await this.#program.shell(`rm -f ${reserveFile}`);
+    if (ids.length > 0) await this.forget(ids);
+    await this.#change(['prune', '--quiet', '--max-repack-size', '0']);
+    if (!isS3Target(this.location)) await this.#program.shell(makeReserve);
+  }
+
+  /** What is damaged, as a sentence. `subset`: the part of the data that is read, such as 2/7. Default: all. */
+  async findDamage(subset?: string): Promise<string | undefined> {
+    const damage = await findDamage(this.#program, subset);
+    return damage && `${this.location}: ${damage.reason}`;
+  }
+
+  /** The next backup reads all files, and saves the removed data again if they still have it. */
+  async removeDamagedData(): Promise<void> {
+    await removeDamagedData(this.#program);
+    this.#isRepairing = true;
+  }
+
+  lacksData(id: string): Promise<boolean> {
+    return lacksData(this.#program, id);
   }
 
   /**
@@ -154,6 +196,16 @@ export class Restic {
     const message = `the backup target ${access.target} is not a directory on this machine: mount or create it`;
     throw new ShoalError('failed-precondition', message);
   }
+}
+
+/** Undefined when all snapshots are kept. */
+function retentionFlags(
+  retention: Retention,
+  { cluster, stack, series }: SnapshotFacts,
+): string[] | undefined {
+  const rules = Object.entries(retention).map(([rule, count]) => `--keep-${rule}=${count}`);
+  const tags = [tagOf('cluster', cluster), tagOf('stack', stack), tagOf('series', series)];
+  return rules.length > 0 ? ['--tag', tags.join(','), '--group-by', 'host', ...rules] : undefined;
 }
 
 function unconfined({ stderr }: ProgramResult): ShoalError {

@@ -10,7 +10,7 @@ import type { ClusterId, ConfigId, NetworkId, RevisionId, SecretId, StackId } fr
 import type { Meta } from './meta.ts';
 import type { TLSInfo } from './node.ts';
 import type { Driver, Labels } from './service-spec.ts';
-import type { BackupState } from './volume.ts';
+import type { BackupState, RequestedCheck } from './volume.ts';
 
 export type * from './image.ts';
 export type * from './meta.ts';
@@ -68,6 +68,8 @@ export interface Cluster extends Meta<ClusterId> {
   /** The time (ms since the epoch) of a user's last request for such a backup, and of the last one that the leader served. */
   BackupRequested?: number;
   BackupServed?: number;
+  /** The check that belongs to the request of that time. */
+  BackupCheck?: { Requested: number; Kind: RequestedCheck };
   /** Only until feature version 2, which makes each user an object of its own. */
   Users?: readonly User[];
   Private: {

@@ -56,7 +56,24 @@ export interface BackupState {
   LastError?: { At: string; Message: string; Attempts: number; DueSince?: string; LostHost?: string };
   /** DueAt: the time of the first scheduled run that has neither succeeded nor been given up. */
   Schedule?: { Text: string; Timezone: string; DueAt: string };
+  /**
+   * The last check of the repository. At: when its backup started. Count: the checks so far. Error: why it could not be
+   * completed. Removed: only after a repair, the snapshots that it has removed.
+   */
+  Check?: {
+    At: string;
+    Count: number;
+    Damage?: { Since: string; Message: string };
+    Error?: string;
+    Removed?: readonly string[];
+  };
 }
+
+/** The response to POST /swarm/backups. */
+export type UploadedBackup = NonNullable<BackupState['LastSuccess']> & Pick<BackupState, 'Check'>;
+
+/** `all` reads all data of a repository after a backup. `repair` also replaces damaged data. */
+export type RequestedCheck = 'all' | 'repair';
 
 /** `volume`: a volume of the name exists. `marker`: it also has the marker with the record's id and generation. */
 export type VolumeEvidence = 'volume' | 'marker';

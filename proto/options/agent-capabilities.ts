@@ -21,6 +21,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `cleanup-plans`: says what a cleanup policy would remove
  * - `routes`: serves routes with HAProxy
  * - `verified-copies`: computes the digests by which a move compares a volume with its copy
+ * - `repository-checks`: checks and repairs the repositories of backups
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -34,6 +35,7 @@ export const agentCapabilities = [
   'cleanup-plans',
   'routes',
   'verified-copies',
+  'repository-checks',
 ] as const;
 export type AgentCapability = (typeof agentCapabilities)[number];
 

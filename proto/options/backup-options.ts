@@ -3,13 +3,14 @@ import type { Labels } from '../objects/objects.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { isTimezone, scheduleFault } from './cron-schedule.ts';
 
-/** Labels of the cluster's spec. The last three are about the cluster's own backup. An empty value counts as absent. */
+/** Labels of the cluster's spec. `schedule` and `keep` are about the cluster's own backup. An empty value counts as absent. */
 export const backupSettingLabels = {
   target: 'shoal.backup.target',
   secret: 'shoal.backup.secret',
   schedule: 'shoal.backup',
   timezone: 'shoal.backup.timezone',
   keep: 'shoal.backup.keep',
+  check: 'shoal.backup.check',
 } as const;
 
 const retentionRules = ['last', 'hourly', 'daily', 'weekly', 'monthly', 'yearly'] as const;
@@ -17,6 +18,7 @@ const retentionRules = ['last', 'hourly', 'daily', 'weekly', 'monthly', 'yearly'
 /** How many snapshots each of restic's rules keeps. Without any rule, all are kept. */
 export type Retention = { readonly [Rule in (typeof retentionRules)[number]]?: number };
 
+export const defaultCheckSchedule = '@daily';
 export const defaultRetentionText = 'last=10,daily=7,weekly=4,monthly=6';
 export const defaultRetention: Retention = parseRetention(defaultRetentionText)!;
 export const retentionForm = `all, a number of snapshots, or rules such as last=3,daily=7 (${retentionRules.join(', ')})`;
@@ -59,20 +61,32 @@ export function backupSettingsOf(labels: Labels | undefined): BackupSettings | u
   };
 }
 
+/** When all repositories are checked. */
+export function checkScheduleOf(labels: Labels = {}): BackupSchedule {
+  const { check, timezone } = valuesOf(labels);
+  // Managers of earlier releases store any value, which must not stop the backups.
+  return { text: check && !scheduleFault(check) ? check : defaultCheckSchedule, timezone: timezone || 'UTC' };
+}
+
 /** Throws 'invalid-argument' for invalid or incomplete settings. */
 export function checkBackupSettings(labels: Labels): void {
-  const fault = firstFault(labels);
+  const { check } = valuesOf(labels);
+  const checkFault = check && scheduleFault(check);
+  const fault = checkFault
+    ? `${backupSettingLabels.check} ${checkFault}, not ${JSON.stringify(check)}`
+    : firstFault(labels);
   if (fault !== undefined) throw new ShoalError('invalid-argument', `Spec.Labels: ${fault}`);
 }
 
 function valuesOf(labels: Labels): Record<keyof typeof backupSettingLabels, string> {
-  const { target, secret, schedule, timezone, keep } = backupSettingLabels;
+  const { target, secret, schedule, timezone, keep, check } = backupSettingLabels;
   return {
     target: labels[target] ?? '',
     secret: labels[secret] ?? '',
     schedule: labels[schedule] ?? '',
     timezone: labels[timezone] ?? '',
     keep: labels[keep] ?? '',
+    check: labels[check] ?? '',
   };
 }
 

@@ -1,6 +1,7 @@
 /** The leader's requests about backups. They carry credentials, which agents neither store nor log. */
 import type { RepositoryAccess } from '../backup/backup-secret.ts';
 import type { Snapshot } from '../backup/snapshot-tags.ts';
+import type { Upkeep, UpkeepResult } from '../backup/upkeep.ts';
 import type { Retention } from '../options/backup-options.ts';
 import type { ReplaceOperation } from './operations.ts';
 import type { SourceVolume } from './transfer-requests.ts';
@@ -20,7 +21,12 @@ export interface BackupRequest {
   readonly run: string;
   readonly node: string;
   /** Saved as of one moment. */
-  readonly volumes: readonly (SourceVolume & { readonly stack: string; readonly series: string })[];
+  readonly volumes: readonly (SourceVolume & {
+    readonly stack: string;
+    readonly series: string;
+    /** Managers of 0.3.0 send none. */
+    readonly upkeep?: Omit<Upkeep, 'retention'>;
+  })[];
   /** The volumes whose writers are paused: `volumes`, and those that are placed with them. */
   readonly paused: readonly string[];
   readonly method: BackupMethod;
@@ -29,13 +35,11 @@ export interface BackupRequest {
   readonly lostHosts?: readonly string[];
 }
 
-export interface SavedVolume {
+export interface SavedVolume extends UpkeepResult {
   readonly name: string;
   readonly snapshot: string;
   readonly bytes: number;
   readonly pausedMs?: number;
-  /** Why old snapshots could not be removed. */
-  readonly warning?: string;
 }
 
 export interface RestoreOperation extends ReplaceOperation {

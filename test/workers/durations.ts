@@ -25,6 +25,7 @@ const seconds: Readonly<Record<string, number>> = {
   'manager/volumes/operations/interruptions': 29,
   'cli/clusters/dropped-streams': 27,
   'proto/backup/restic': 26,
+  'proto/backup/upkeep': 70,
   'proto/backup/targets': 36,
   'proto/backup/live-backups': 18,
   'cli/clusters/backup': 22,

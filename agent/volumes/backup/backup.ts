@@ -8,7 +8,7 @@ import pLimit from 'p-limit';
 import type { RepositoryAccess } from '../../../proto/backup/backup-secret.ts';
 import { Restic, volumeRepository } from '../../../proto/backup/restic.ts';
 import { type Snapshot, type SnapshotFacts, shortId } from '../../../proto/backup/snapshot-tags.ts';
-import { messageOf } from '../../../proto/runtime/errors.ts';
+import { checkAndPrune, type Upkeep, uploadMakingRoom } from '../../../proto/backup/upkeep.ts';
 import type { BackupRequest, BackupRequests, SavedVolume } from '../../../proto/volumes/backup-requests.ts';
 import type { VolumeCall, VolumeContext, VolumeHandlers } from '../handler-types.ts';
 import { takingTurns } from '../turns.ts';
@@ -24,6 +24,7 @@ interface Source extends RecordedData {
   readonly restic: Restic;
   readonly stack: string;
   readonly series: string;
+  readonly upkeep: Upkeep;
   /** The snapshots that an earlier attempt of the same run has made. */
   readonly earlier: readonly Snapshot[];
 }
@@ -87,22 +88,31 @@ class Backups {
       saved = await this.#stageAndUpload(request, sources, call);
     }
     for (const [index, source] of sources.entries()) {
-      const applyRetention = () =>
-        source.restic.applyRetention(request.retention, factsOf(request, source, 0));
-      const warning = await this.#oneAtATime(applyRetention).catch(messageOf);
-      if (warning) saved[index] = { ...saved[index]!, warning };
+      const { name, restic, upkeep } = source;
+      const volume = saved[index]!;
+      if (upkeep.check !== undefined) call.progress({ text: `checking the repository of ${name}` });
+      const facts = factsOf(request, source, volume.bytes);
+      saved[index] = {
+        ...volume,
+        ...(await this.#oneAtATime(() => checkAndPrune(restic, volume.snapshot, facts, upkeep))),
+      };
     }
     call.signal.throwIfAborted();
     return saved;
   }
 
-  async #open(request: BackupRequest, { signal }: Call): Promise<Source[]> {
+  async #open(request: BackupRequest, { signal, progress }: Call): Promise<Source[]> {
     const sources: Source[] = [];
     for (const volume of request.volumes) {
       const data = await recordedData(this.#context.volumes, volume);
       const restic = resticFor(this.#context, request.access, volume.name, signal, request.lostHosts);
       const earlier = (await restic.open()).filter(({ run }) => run === request.run);
-      sources.push({ ...data, restic, stack: volume.stack, series: volume.series, earlier });
+      const upkeep = { ...volume.upkeep, retention: request.retention };
+      if (upkeep.check === 'repair' && earlier.length === 0) {
+        progress({ text: `looking for damage in the repository of ${volume.name}` });
+        await restic.removeDamagedData();
+      }
+      sources.push({ ...data, restic, stack: volume.stack, series: volume.series, upkeep, earlier });
     }
     return sources;
   }
@@ -120,7 +130,9 @@ class Backups {
         progress({ text: `uploading ${source.name}` });
         const bytes = dumpBytes ?? (await context.volumes.measure(source.name, signal))?.bytes ?? 0;
         const facts = factsOf(request, source, bytes);
-        const id = await source.restic.backup(directories[index]!, dataEntry, facts, method.mode !== 'live');
+        const id = await uploadMakingRoom(source.restic, facts, source.upkeep, () =>
+          source.restic.backup(directories[index]!, dataEntry, facts, method.mode !== 'live'),
+        );
         saved.push({ name: source.name, snapshot: shortId(id), bytes });
       }
       return saved;

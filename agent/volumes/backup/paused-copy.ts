@@ -17,8 +17,8 @@ import type { Journal } from './journal.ts';
 const rsync = ['rsync', '-aHAXSx', '--numeric-ids', '--delete'];
 /** Files changed or vanished while they were read. */
 const changedStatuses = [23, 24];
-/** The second pass writes the new version of a file beside the old one, and the data grows meanwhile. */
-const spaceFactor = 1.2;
+/** The share by which the data may grow during the copy. */
+const growth = 0.2;
 const startWaitMs = 60_000;
 const startPollMs = 500;
 
@@ -44,9 +44,11 @@ export async function stageWithPause(
   if (!pauses) throw new ShoalError('not-supported', 'the engine of this node can’t pause containers');
   let bytes = 0;
   for (const { name } of copies) bytes += (await volumes.measure(name, signal))?.diskBytes ?? 0;
+  // The second pass writes the new version of a file beside the old one.
+  const needed = bytes + (await largestFileBytes(context, copies, bytes * growth));
   for (const copy of copies) {
     const remedy = ', or use the label shoal.backup.dump';
-    await requireSpace(copy.staging, bytes * spaceFactor, `the local copy of volume ${copy.name}`, remedy);
+    await requireSpace(copy.staging, needed, `the local copy of volume ${copy.name}`, remedy);
   }
   for (const copy of copies) {
     // The disk then has little to write back during the pause.
@@ -65,6 +67,20 @@ export async function stageWithPause(
   };
   if (running.length === 0) return copyRest(signal).then(() => 0);
   return journal.withPaused(running, () => whilePaused(pauses, running, maxPauseMs, signal, copyRest));
+}
+
+/** The space that the largest file takes on the disk, but at least `minimum`. */
+async function largestFileBytes(
+  { clock, signal }: Context,
+  copies: readonly Copy[],
+  minimum: number,
+): Promise<number> {
+  const tests = ['-xdev', '-ignore_readdir_race', '-type', 'f', '-size', `+${Math.floor(minimum)}c`];
+  const command = ['find', '-H', ...copies.map(({ directory }) => directory), ...tests, '-printf', '%k\\n'];
+  const { stdout } = await runProgram(command, { clock, signal }, 'findutils');
+  return stdout
+    .split('\n')
+    .reduce((largest, kibibytes) => Math.max(largest, Number(kibibytes) * 1024), minimum);
 }
 
 async function whilePaused(

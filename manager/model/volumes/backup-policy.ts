@@ -6,10 +6,14 @@ import {
   type Volume,
   type VolumeOperation,
 } from '../../../proto/objects/objects.ts';
+import type { RequestedCheck } from '../../../proto/objects/volume.ts';
+import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import type { BackupSchedule } from '../../../proto/options/backup-options.ts';
 import { optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Change } from '../change.ts';
+import { requireFeatureVersion } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { withOperation } from './operations.ts';
 import { boundUsersOf, volumesPlacedWith } from './users.ts';
@@ -65,6 +69,23 @@ export interface BackupOperation extends VolumeOperation {
   Kind: 'backup';
   /** Only its failures count as attempts of the scheduled run. */
   IsScheduled?: true;
+  Check?: RequestedCheck;
+}
+
+/** Reads the parameter `check` of a request for a backup. */
+export function requestedCheck(view: View, text: string): RequestedCheck | undefined {
+  if (text === '') return undefined;
+  if (text !== 'all' && text !== 'repair')
+    throw new ShoalError('invalid-argument', `check must be all or repair, not ${JSON.stringify(text)}`);
+  requireFeatureVersion(view, 3, 'checking a repository');
+  return text;
+}
+
+/** Why the volume's node can't check or repair a repository; undefined when it can. */
+export function refusalOfCheck(view: View, { NodeID, Hostname }: Volume): string | undefined {
+  const labels = view.get('node', NodeID)?.Description.Engine.Labels ?? {};
+  if (hasCapability(labels, 'repository-checks')) return undefined;
+  return `node ${Hostname} can't check repositories: upgrade it to Shoal 0.4.0 or newer`;
 }
 
 /** The changes that start a backup of the volumes, none of which has an operation. */
@@ -73,6 +94,7 @@ export function startBackup(
   ID: string,
   now: number,
   isScheduled: boolean,
+  Check?: RequestedCheck,
 ): Change[] {
   const Operation: BackupOperation = {
     ID,
@@ -80,6 +102,7 @@ export function startBackup(
     StartedAt: new Date(now).toISOString(),
     Description: 'being backed up',
     ...(isScheduled && { IsScheduled: true }),
+    ...(Check && { Check }),
   };
   return withOperation(volumes, Operation);
 }

@@ -1,10 +1,11 @@
 /**
- * Decides when a backup is due. In: a schedule, the stored state and the time. Out: the next state. Pure.
+ * Decides when a backup or a check is due. In: a schedule, the stored state and the time. Out: the next state. Pure.
  *
  * A run stays due until it has succeeded or was given up, so a new leader continues it. One run replaces all that were
- * missed.
+ * missed. A check of the repository is part of a backup, so that the two never compete for its lock.
  */
-import type { BackupState } from '../../../proto/objects/volume.ts';
+import type { CheckResult, Upkeep } from '../../../proto/backup/upkeep.ts';
+import type { BackupState, RequestedCheck } from '../../../proto/objects/volume.ts';
 import type { BackupSchedule } from '../../../proto/options/backup-options.ts';
 import { nextRunAt } from '../../../proto/options/cron-schedule.ts';
 import { beganAt, type Present } from '../stored-time.ts';
@@ -76,6 +77,42 @@ export function afterFailure(
   const LastError = { At, Message, Attempts, ...(DueSince && { DueSince }), ...(LostHost && { LostHost }) };
   const failed = { ...state, LastError };
   return Attempts > retryDelaysMs.length ? advanced(failed, now) : failed;
+}
+
+/** The first backup after each time of the schedule checks. Only a check of all data can show that damage has ended. */
+export function upkeepOf(
+  { LastSuccess, Check }: BackupState = {},
+  schedule: BackupSchedule,
+  requested: RequestedCheck | undefined,
+  now: number,
+): Omit<Upkeep, 'retention'> {
+  const lastMs = Date.parse(Check?.At ?? '');
+  // The last check may have been made while a clock was ahead.
+  const isDue =
+    !Check ||
+    Check.Error !== undefined ||
+    lastMs > now ||
+    (nextRunAt(schedule.text, schedule.timezone, lastMs) ?? now) <= now;
+  const isDamaged = Check?.Damage !== undefined;
+  const scheduled = isDamaged ? 'all' : (Check?.Count ?? 0);
+  return { lastGood: LastSuccess?.Snapshot, isDamaged, check: requested ?? (isDue ? scheduled : undefined) };
+}
+
+/** `At`: when the backup started. */
+export function afterCheck(state: BackupState, result: CheckResult | undefined, At: string): BackupState {
+  if (!result) return state;
+  const { damage, error, removed } = result;
+  const { Count = 0, Damage: before } = state.Check ?? {};
+  const found = damage === undefined ? undefined : { Since: before?.Since ?? At, Message: damage };
+  const Damage = error === undefined ? found : before;
+  const Check = {
+    At,
+    Count: Count + Number(error === undefined),
+    ...(Damage && { Damage }),
+    ...(error !== undefined && { Error: error }),
+    ...(removed && { Removed: removed }),
+  };
+  return { ...state, Check };
 }
 
 /** Whether no backup has succeeded long after a scheduled time, or from a failed run until the time of the next one. */

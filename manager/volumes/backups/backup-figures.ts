@@ -25,6 +25,11 @@ export const backupGauges: readonly BackupGauge[] = [
     read: ({ IsOverdue }) => Number(IsOverdue),
   },
   {
+    name: 'shoal_backup_damaged',
+    help: 'Whether the last check found damage in the repository',
+    read: ({ Check }) => Check && Number(Check.Damage !== undefined),
+  },
+  {
     name: 'shoal_backup_pause_seconds',
     help: 'How long the last successful backup paused the tasks',
     read: ({ LastSuccess }) =>

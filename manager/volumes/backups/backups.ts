@@ -4,6 +4,7 @@
  */
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { type Labels, type Service, stackLabel, type Volume } from '../../../proto/objects/objects.ts';
+import { checkScheduleOf } from '../../../proto/options/backup-options.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
@@ -12,7 +13,7 @@ import type { VolumeRequestOf, VolumeResponseOf } from '../../../proto/volumes/r
 import type { View } from '../../model/view.ts';
 import { backupCredentials } from '../../model/volumes/backup-credentials.ts';
 import { type BackupOperation, backupServiceOf } from '../../model/volumes/backup-policy.ts';
-import { afterFailure, afterSuccess } from '../../model/volumes/backup-schedule.ts';
+import { afterCheck, afterFailure, afterSuccess, upkeepOf } from '../../model/volumes/backup-schedule.ts';
 import { lostHosts } from '../../model/volumes/backup-status.ts';
 import { refusalOfSource, sourceOf } from '../../model/volumes/operations.ts';
 import { liveTasksOf, namesPlacedWith } from '../../model/volumes/users.ts';
@@ -41,7 +42,9 @@ export async function runBackup(run: OperationRun<BackupOperation>): Promise<voi
   }
   await run.end({
     change(volume) {
-      const { snapshot, bytes, pausedMs, warning } = saved.find(({ name }) => name === volume.Spec.Name)!;
+      const { snapshot, bytes, pausedMs, warning, check } = saved.find(
+        ({ name }) => name === volume.Spec.Name,
+      )!;
       const success = {
         At: StartedAt,
         Snapshot: snapshot,
@@ -49,7 +52,10 @@ export async function runBackup(run: OperationRun<BackupOperation>): Promise<voi
         ...(pausedMs !== undefined && { PausedMs: pausedMs }),
         ...(warning !== undefined && { Warning: warning }),
       };
-      return { ...volume, Backup: afterSuccess(volume.Backup, success, clock.now()) };
+      return {
+        ...volume,
+        Backup: afterCheck(afterSuccess(volume.Backup, success, clock.now()), check, StartedAt),
+      };
     },
   });
 }
@@ -78,6 +84,7 @@ function backupRequest(run: OperationRun<BackupOperation>): BackupRequest {
   const refusal = volumes.map((volume) => refusalOfSource(view, volume)).find(Boolean);
   if (refusal) throw new ShoalError('failed-precondition', refusal);
   const service = backupServiceOf(view, first);
+  const checks = checkScheduleOf(view.cluster()?.Spec.Labels);
   return {
     access: backupCredentials(view).access,
     cluster: view.cluster()?.ID ?? '',
@@ -85,6 +92,7 @@ function backupRequest(run: OperationRun<BackupOperation>): BackupRequest {
     node: run.nodeName(first.NodeID),
     volumes: volumes.map((volume) => ({
       ...sourceOf(volume),
+      upkeep: upkeepOf(volume.Backup, checks, run.operation.Check, run.context.clock.now()),
       stack: volume.Spec.Labels[stackLabel] ?? '',
       series: `${volume.ID}-${volume.AssignedGeneration ?? 0}`,
     })),

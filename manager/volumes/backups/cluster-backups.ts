@@ -8,10 +8,11 @@ import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { clusterEntry, clusterRepository, Restic } from '../../../proto/backup/restic.ts';
 import { shortId } from '../../../proto/backup/snapshot-tags.ts';
+import { type CheckResult, checkAndPrune, uploadMakingRoom } from '../../../proto/backup/upkeep.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { BackupState } from '../../../proto/objects/objects.ts';
-import { backupSettingsOf } from '../../../proto/options/backup-options.ts';
+import { backupSettingsOf, checkScheduleOf } from '../../../proto/options/backup-options.ts';
 import { replaceFile } from '../../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../../proto/runtime/runtime.ts';
@@ -24,7 +25,13 @@ import {
   backupSettings,
   requireClusterKey,
 } from '../../model/volumes/backup-credentials.ts';
-import { afterFailure, afterSuccess, scheduleStep } from '../../model/volumes/backup-schedule.ts';
+import {
+  afterCheck,
+  afterFailure,
+  afterSuccess,
+  scheduleStep,
+  upkeepOf,
+} from '../../model/volumes/backup-schedule.ts';
 import { lostHosts } from '../../model/volumes/backup-status.ts';
 
 const uploadTimeoutMinutes = 30;
@@ -32,7 +39,7 @@ const proposalRetryMs = 5_000;
 /** The clock may be corrected while the leader waits. */
 const longestWaitMs = 600_000;
 
-type Success = NonNullable<BackupState['LastSuccess']>;
+type Success = NonNullable<BackupState['LastSuccess']> & { readonly check?: CheckResult | undefined };
 
 export interface ClusterBackupOptions {
   readonly store: View;
@@ -128,7 +135,12 @@ async function backUpCluster(
     log.warn({ error }, 'the backup of the cluster failed');
     return storeState(options, (state) => afterFailure(state, error, isScheduled, clock.now()), request);
   }
-  await storeState(options, (state) => afterSuccess(state, success, clock.now()), request);
+  const { check, ...saved } = success;
+  await storeState(
+    options,
+    (state) => afterCheck(afterSuccess(state, saved, clock.now()), check, saved.At),
+    request,
+  );
 }
 
 async function upload(
@@ -140,14 +152,14 @@ async function upload(
   const settings = backupSettings(store);
   const credentials = backupCredentials(store, settings);
   const key = requireClusterKey(credentials, settings.secret);
+  const { ID: cluster = '', Spec, Backup, BackupCheck } = store.cluster() ?? {};
   const restic = new Restic({
     access: credentials.access,
     repository: clusterRepository,
     clock,
     signal,
-    lostHosts: lostHosts(store, store.cluster()?.Backup),
+    lostHosts: lostHosts(store, Backup),
   });
-  const cluster = store.cluster()?.ID ?? '';
   const earlier = (await restic.open()).find(
     (snapshot) => snapshot.run === run && snapshot.cluster === cluster,
   );
@@ -160,6 +172,12 @@ async function upload(
       Bytes: earlier.bytes,
     };
   }
+  const requested = BackupCheck?.Requested === wantedMs ? BackupCheck.Kind : undefined;
+  const upkeep = {
+    retention: settings.retention,
+    ...upkeepOf(Backup, checkScheduleOf(Spec?.Labels), requested, clock.now()),
+  };
+  if (requested === 'repair') await restic.removeDamagedData();
   const file = await buffer(await sealedBackup(key));
   const facts = {
     cluster,
@@ -175,9 +193,11 @@ async function upload(
   const directory = await mkdtemp(join(tmpdir(), 'shoal-cluster-backup-'));
   try {
     await replaceFile(join(directory, clusterEntry), file, { flush: false });
-    const id = await restic.backup(directory, clusterEntry, facts, true);
-    const Warning = await restic.applyRetention(settings.retention, facts).catch(messageOf);
-    return { At, Snapshot: shortId(id), Bytes: file.length, ...(Warning && { Warning }) };
+    const id = await uploadMakingRoom(restic, facts, upkeep, () =>
+      restic.backup(directory, clusterEntry, facts, true),
+    );
+    const { warning: Warning, check } = await checkAndPrune(restic, id, facts, upkeep);
+    return { At, Snapshot: shortId(id), Bytes: file.length, ...(Warning && { Warning }), check };
   } finally {
     await rm(directory, { recursive: true, force: true });
   }

@@ -1,14 +1,11 @@
 /** The adapter for restic with targets that are locked, read-only or hung. */
 import assert from 'node:assert/strict';
-import { execFileSync, spawn } from 'node:child_process';
-import { once } from 'node:events';
 import fs from 'node:fs';
 import { join } from 'node:path';
 import { realClock } from '../../../cli/runtime.ts';
 import { ResticProgram } from '../../../proto/backup/restic-program.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
-import { waitFor } from '../../lab/lab.ts';
-import { describeReleases, facts, type TestRepository } from './test-repository.ts';
+import { describeReleases, facts, killPrune, type TestRepository } from './test-repository.ts';
 
 /** A clock on which timers of at least `fromMs` take `takesMs`. */
 function hurried(fromMs: number, takesMs: number): Clock {
@@ -21,28 +18,11 @@ async function firstBackup(repository: TestRepository): Promise<string> {
   return repository.restic().backup(repository.root, '_data', facts, true);
 }
 
-/** Kills a prune on the host `host` while it has its lock. A pipe in place of an index keeps it from ending. */
-async function killPrune({ location, environment }: TestRepository, host: string): Promise<void> {
-  const pipe = join(location, 'index', 'f'.repeat(64));
-  execFileSync('mkfifo', [pipe]);
-  const script = 'echo "$0" >/proc/sys/kernel/hostname && exec restic --no-cache prune';
-  const prune = spawn('unshare', ['--uts', 'sh', '-c', script, host], { env: environment, stdio: 'ignore' });
-  try {
-    await waitFor('the lock', 60_000, () =>
-      fs.readdirSync(join(location, 'locks')).some((name) => /^[\da-f]{64}$/.test(name)),
-    );
-  } finally {
-    prune.kill('SIGKILL');
-  }
-  await once(prune, 'exit');
-  fs.rmSync(pipe);
-}
-
 describeReleases('a backup target', (current) => {
   it('restores despite the lock of a killed prune, and removes that lock only when its host is lost', async () => {
     const repository = current();
     const id = await firstBackup(repository);
-    await killPrune(repository, 'h2');
+    await killPrune(repository.location, repository.environment.RESTIC_PASSWORD!, 'h2');
     assert.equal(fs.readFileSync(join(await repository.restored(id), 'file'), 'utf8'), 'saved');
     const backUp = (lostHosts: string[]) =>
       repository.restic({ lostHosts }).backup(repository.root, '_data', facts, true);

@@ -9,6 +9,7 @@ import { Restic } from '../../../proto/backup/restic.ts';
 import type { ResticOptions } from '../../../proto/backup/restic-program.ts';
 import type { SnapshotFacts } from '../../../proto/backup/snapshot-tags.ts';
 import { condaPrograms, isInstalled } from '../../conda-programs.ts';
+import { waitFor } from '../../lab/lab.ts';
 
 export const facts: SnapshotFacts = {
   cluster: 'c1',
@@ -21,6 +22,31 @@ export const facts: SnapshotFacts = {
   together: [],
 };
 const environment = { RESTIC_PASSWORD: 'correct-horse' };
+
+/** Changes four bytes in each file of a repository's data that is larger than `bytes`. */
+export function damagePacks(location: string, bytes: number): void {
+  const script = `printf abcd | dd of="$0" bs=1 seek=${Math.floor(bytes / 2)} conv=notrunc status=none`;
+  const packs = [join(location, 'data'), '-type', 'f', '-size', `+${bytes}c`];
+  execFileSync('find', [...packs, '-exec', 'sh', '-c', script, '{}', ';']);
+}
+
+/** Kills a prune on the host `host` while it has its lock. A pipe in place of an index keeps it from ending. */
+export async function killPrune(location: string, RESTIC_PASSWORD: string, host: string): Promise<void> {
+  const pipe = join(location, 'index', 'f'.repeat(64));
+  execFileSync('mkfifo', [pipe]);
+  const script = 'echo "$0" >/proc/sys/kernel/hostname && exec restic --no-cache --repo "$1" prune';
+  const env = { ...process.env, RESTIC_PASSWORD };
+  const prune = spawn('unshare', ['--uts', 'sh', '-c', script, host, location], { env, stdio: 'ignore' });
+  try {
+    await waitFor('the lock', 60_000, () =>
+      fs.readdirSync(join(location, 'locks')).some((name) => /^[\da-f]{64}$/.test(name)),
+    );
+  } finally {
+    prune.kill('SIGKILL');
+  }
+  await once(prune, 'exit');
+  fs.rmSync(pipe);
+}
 
 export class TestRepository {
   readonly root = fs.mkdtempSync(join(tmpdir(), 'shoal-restic-'));

@@ -1,6 +1,6 @@
 /** POST /swarm/backups: an upload of the cluster's own backup to the backup target. */
 import { Router } from 'express';
-import type { BackupState } from '../../../../proto/objects/objects.ts';
+import type { BackupState, RequestedCheck, UploadedBackup } from '../../../../proto/objects/volume.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { within } from '../../../../proto/runtime/runtime.ts';
 import { canStore } from '../../../model/feature-version.ts';
@@ -9,9 +9,10 @@ import {
   backupSettings,
   requireClusterKey,
 } from '../../../model/volumes/backup-credentials.ts';
+import { requestedCheck } from '../../../model/volumes/backup-policy.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { clusterObject } from '../../http/lookup.ts';
-import { commit, managedCluster } from '../../http/request.ts';
+import { commit, managedCluster, query } from '../../http/request.ts';
 
 /** Longer than a scheduled run that is in progress and the requested one may take. */
 const uploadWaitMs = 61 * 60_000;
@@ -22,13 +23,17 @@ export function backupUploadRoutes(host: ApiHost): Router {
     const cluster = await managedCluster(host, request);
     // Incomplete settings are the caller's mistake, and are not stored as a failed backup.
     requireClusterKey(backupCredentials(cluster.store), backupSettings(cluster.store).secret);
-    response.json(await upload(host, cluster));
+    response.json(await upload(host, cluster, requestedCheck(cluster.store, query(request, 'check'))));
   });
   return routes;
 }
 
 /** Asks the leader through the store, and waits for its result. */
-async function upload({ clock }: ApiHost, cluster: ManagedCluster): Promise<BackupState['LastSuccess']> {
+async function upload(
+  { clock }: ApiHost,
+  cluster: ManagedCluster,
+  Kind: RequestedCheck | undefined,
+): Promise<UploadedBackup> {
   const { store } = cluster;
   if (!canStore(store, 'volume'))
     throw new ShoalError(
@@ -45,11 +50,12 @@ async function upload({ clock }: ApiHost, cluster: ManagedCluster): Promise<Back
     });
   });
   try {
-    await commit(cluster, [{ op: 'merge', kind: 'cluster', id: ID, fields: { BackupRequested } }]);
+    const fields = { BackupRequested, ...(Kind && { BackupCheck: { Requested: BackupRequested, Kind } }) };
+    await commit(cluster, [{ op: 'merge', kind: 'cluster', id: ID, fields }]);
     const state = await within(clock, uploadWaitMs, served);
     if (!state) throw new ShoalError('timeout', 'the leader has not made the backup yet: see "shoal doctor"');
     if (state.LastError) throw new ShoalError('failed-precondition', state.LastError.Message);
-    return state.LastSuccess;
+    return { ...state.LastSuccess!, ...(state.Check && { Check: state.Check }) };
   } finally {
     stopWatching();
   }

@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict';
 import {
+  afterCheck,
   afterFailure,
   afterSuccess,
   isOverdue,
   scheduleStep,
+  upkeepOf,
 } from '../../../../manager/model/volumes/backup-schedule.ts';
 import type { BackupState } from '../../../../proto/objects/objects.ts';
 
@@ -117,4 +119,32 @@ describe('the schedule of backups', () => {
       );
     });
   }
+});
+
+describe('the schedule of checks', () => {
+  const checkAt = (state: BackupState, time: string) => upkeepOf(state, daily, undefined, at(time)).check;
+
+  it('checks with the first backup, and then with the first one after each scheduled time', () => {
+    assert.equal(checkAt({}, '1 12:00'), 0);
+    const state = afterCheck({}, {}, iso('1 12:00'));
+    assert.deepEqual(
+      [checkAt(state, '2 02:59'), checkAt(state, '2 03:00'), checkAt(state, '1 11:00')],
+      [undefined, 1, 1],
+    );
+    assert.equal(upkeepOf(state, daily, 'repair', at('1 13:00')).check, 'repair');
+  });
+
+  it('repeats a check that could not be completed with the next backup, and reads the same part', () => {
+    assert.equal(checkAt(afterCheck({}, { error: 'locked' }, iso('1 12:00')), '1 12:01'), 0);
+  });
+
+  it('keeps damage until a check of all data has passed', () => {
+    let state = afterCheck({}, { damage: 'first' }, iso('1 12:00'));
+    assert.equal(checkAt(state, '2 03:00'), 'all');
+    for (const result of [{ damage: 'second' }, undefined, { error: 'locked' }])
+      state = afterCheck(state, result, iso('2 03:00'));
+    assert.deepEqual(state.Check?.Damage, { Since: iso('1 12:00'), Message: 'second' });
+    assert.equal(upkeepOf(state, daily, undefined, at('2 04:00')).isDamaged, true);
+    assert.equal(afterCheck(state, {}, iso('3 03:00')).Check?.Damage, undefined);
+  });
 });

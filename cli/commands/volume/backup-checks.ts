@@ -1,0 +1,46 @@
+/** The flags --check and --repair of `volume backup` and `backup upload`, and what these commands say about a check. */
+import type { Command } from 'commander';
+import type { BackupState, RequestedCheck } from '../../../proto/objects/volume.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { print, printNote } from '../../output/output.ts';
+
+export interface CheckFlags {
+  readonly check?: boolean;
+  readonly repair?: boolean;
+}
+
+export function withCheckFlags(command: Command): Command {
+  return command
+    .option('--check', 'also read all data in the repository to find damage')
+    .option('--repair', 'save damaged data again, and remove the snapshots whose data is lost');
+}
+
+export function checkOf({ check, repair }: CheckFlags): RequestedCheck | undefined {
+  if (repair) return 'repair';
+  return check ? 'all' : undefined;
+}
+
+/** A bad result of a check that was asked for is an error. `owner`: such as "volume db". `command`: makes its backup. */
+export function reportCheck(
+  { LastSuccess, Check }: BackupState,
+  flags: CheckFlags,
+  owner: string,
+  command: string,
+): void {
+  const isRequested = checkOf(flags) !== undefined;
+  const isNew = Check !== undefined && Check.At === LastSuccess?.At;
+  const subject = `the repository of ${owner}`;
+  if (isNew && Check.Removed?.length)
+    print(`Removed the snapshots whose data is lost: ${Check.Removed.join(', ')}.`);
+  let fault: string | undefined;
+  if (isNew && Check.Error) fault = `${subject} could not be checked: ${Check.Error}`;
+  else if (isRequested && !isNew)
+    fault = `${subject} was not checked: upgrade the managers to 0.4.0 or newer, and try again`;
+  else if (Check?.Damage) {
+    const remedy = flags.repair ? 'See "shoal doctor"' : `Repair it with "${command} --repair"`;
+    fault = `${subject} is damaged, so restores can fail: ${Check.Damage.Message}. ${remedy}`;
+  }
+  if (fault && isRequested) throw new ShoalError('failed-precondition', fault);
+  if (fault) printNote(fault);
+  else if (isRequested) print(`The repository of ${owner} is intact.`);
+}

@@ -1,0 +1,84 @@
+/** Finds damage in a repository, and removes what is damaged so that a backup can save the data again. */
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { isS3Target } from '../options/backup-options.ts';
+import { ShoalError } from '../runtime/errors.ts';
+import { runLocking } from './restic-locks.ts';
+import type { ResticProgram } from './restic-program.ts';
+
+const verdict = /^Fatal: (repository contains errors|LoadIndex returned errors)/m;
+/** The first form is that of release 0.14. */
+const damagedPack = /^(?:Pack ID does not match, want|pack) ([\da-f]{64})(?:,| contains \d+ errors)/;
+/** restic's own advice is left out, because it does not save the data again. */
+const finding = /^(error|pack [\da-f]{8}|Pack ID)/;
+
+export interface Damage {
+  readonly reason: string;
+  /** The files whose content is wrong. */
+  readonly packs: readonly string[];
+}
+
+/** Checks the structure, and reads the part `subset` of the data, such as 2/7. Throws when the check can't be made. */
+export async function findDamage(program: ResticProgram, subset = '1/1'): Promise<Damage | undefined> {
+  const packs = new Set<string>();
+  let first: string | undefined;
+  const result = await runLocking(program, ['check', '--quiet', `--read-data-subset=${subset}`], {
+    onErrorLine(line) {
+      const pack = damagedPack.exec(line)?.[1];
+      if (pack) packs.add(pack);
+      if (finding.test(line)) first ??= line.replace(/:$/, '');
+    },
+  });
+  if (result.status === 0) return undefined;
+  if (!verdict.test(result.stderr)) throw program.failureOf(result);
+  const [pack] = packs;
+  const others = packs.size > 1 ? ` and ${packs.size - 1} more` : '';
+  const reason = pack
+    ? `the content of the file ${pathOfPack(pack)}${others} has changed`
+    : program.reasonOf({ ...result, stderr: first ?? result.stderr });
+  return { reason, packs: [...packs] };
+}
+
+/** Afterwards the index lists only data that can be read. Otherwise a backup would refer to the damaged data again. */
+export async function removeDamagedData(program: ResticProgram): Promise<void> {
+  const rebuildIndex = async (...flags: string[]) =>
+    program.outputOf(await runLocking(program, ['rebuild-index', '--quiet', ...flags]));
+  await rebuildIndex('--read-all-packs');
+  const { packs = [] } = (await findDamage(program)) ?? {};
+  if (packs.length === 0 || (await salvage(program, packs))) return;
+  const paths = packs.map(pathOfPack);
+  if (isS3Target(program.location)) {
+    const message = `this release of restic can't remove damaged files from S3. Install restic 0.17 or newer, or delete these objects in ${program.location}, and then repair again: ${paths.join(', ')}`;
+    throw new ShoalError('failed-precondition', message);
+  }
+  program.outputOf(await program.shell('cd "$0" && mkdir -p damaged && mv -- "$@" damaged', ...paths));
+  await rebuildIndex();
+}
+
+/** Keeps the intact data of the files, and deletes the files. Resolves with false before release 0.17, which can't. */
+async function salvage(program: ResticProgram, packs: readonly string[]): Promise<boolean> {
+  // restic leaves copies of the files in its working directory.
+  const directory = await mkdtemp(join(tmpdir(), 'shoal-repair-'));
+  try {
+    const result = await runLocking(program, ['repair', 'packs', ...packs], { directory });
+    if (/unknown command|experimental/.test(result.stderr) || result.stdout.includes('Available Commands'))
+      return false;
+    program.outputOf(result);
+    return true;
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+/** Whether the snapshot needs data that the index doesn't list. */
+export async function lacksData(program: ResticProgram, id: string): Promise<boolean> {
+  const result = await program.run(['stats', '--no-lock', '--mode', 'raw-data', id]);
+  if (result.status !== 0 && /\b(blob|id) \S+ not found/.test(result.stderr)) return true;
+  program.outputOf(result);
+  return false;
+}
+
+function pathOfPack(id: string): string {
+  return `data/${id.slice(0, 2)}/${id}`;
+}

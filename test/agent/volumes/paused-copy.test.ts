@@ -1,0 +1,38 @@
+import assert from 'node:assert/strict';
+import fs from 'node:fs';
+import { join } from 'node:path';
+import { measureDirectory } from '../../../agent/engine/docker/volume-directory.ts';
+import { stageWithPause } from '../../../agent/volumes/backup/paused-copy.ts';
+import { realClock } from '../../../cli/runtime.ts';
+import { TestRepository } from '../../proto/backup/test-repository.ts';
+
+describe('the local copy of a volume, with 16 MiB free for 20 MB of data', () => {
+  let place: TestRepository;
+  before(function () {
+    if (process.getuid?.() !== 0) this.skip();
+  });
+  beforeEach(() => {
+    place = new TestRepository();
+    return place.mountTarget('mount -t tmpfs -o size=16m small "$0"');
+  });
+  afterEach(() => place.remove());
+
+  function copyOf(files: number): Promise<number> {
+    for (let index = 0; index < files; index += 1)
+      fs.writeFileSync(join(place.data, String(index)), Buffer.alloc(20e6 / files, 1));
+    const volumes = { measure: () => measureDirectory(place.data), containersUsing: async () => [] };
+    const context = {
+      volumes,
+      engine: { pauses: {} },
+      clock: realClock,
+      signal: new AbortController().signal,
+    };
+    const copy = { name: 'db', directory: place.data, staging: place.target };
+    return stageWithPause(context as unknown as Parameters<typeof stageWithPause>[0], [copy], ['db'], 1_000);
+  }
+
+  it('needs a fifth more for ten files', () => assert.rejects(copyOf(10), /volume db needs 25 MB/));
+
+  it('needs twice as much for one file, which the second pass writes beside its first copy', () =>
+    assert.rejects(copyOf(1), /volume db needs 41 MB/));
+});

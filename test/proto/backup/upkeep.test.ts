@@ -1,0 +1,103 @@
+/** Retention on a full target, checks and repairs. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import fs from 'node:fs';
+import { join } from 'node:path';
+import { checkAndPrune, partOf, type Upkeep, uploadMakingRoom } from '../../../proto/backup/upkeep.ts';
+import { damagePacks, describeReleases, facts, type TestRepository } from './test-repository.ts';
+
+/** Makes a backup of new random content for the file `name`. */
+async function save(repository: TestRepository, name: string, bytes: number, series = 's1'): Promise<string> {
+  fs.writeFileSync(join(repository.data, name), randomBytes(bytes));
+  return repository.restic().backup(repository.root, '_data', { ...facts, series }, true);
+}
+
+async function idsIn(repository: TestRepository): Promise<string[]> {
+  return ((await repository.restic().snapshots()) ?? []).map(({ id }) => id.slice(0, 8));
+}
+
+describeReleases('the upkeep of a repository', (current) => {
+  it('applies a lowered retention on a target without a free byte, and keeps the last good snapshot', async () => {
+    const repository = current();
+    await repository.mountTarget('mount -t tmpfs -o size=10m full "$0"');
+    const restic = repository.restic();
+    await restic.open();
+    const ids = [];
+    for (let count = 0; count < 3; count += 1) ids.push(await save(repository, 'file', 3e6));
+    assert.throws(() => fs.writeFileSync(join(repository.target, 'other'), randomBytes(3e6)), /ENOSPC/);
+    const upload = (upkeep: Upkeep) =>
+      uploadMakingRoom(restic, facts, upkeep, () => save(repository, 'file', 3e6));
+    await assert.rejects(
+      upload({ retention: { last: 3 } }),
+      /no space left.*keep fewer snapshots with --backup-keep/,
+    );
+    // The run of the newest snapshot has failed.
+    const id = await upload({ retention: { last: 1 }, lastGood: ids[1] });
+    assert.deepEqual(await idsIn(repository), [ids[1], ids[2], id]);
+  });
+
+  it('finds four changed bytes, removes no snapshot then, and repairs what the volume still has', async () => {
+    const repository = current();
+    const restic = repository.restic();
+    await restic.open();
+    const lost = await save(repository, 'draft', 200_000);
+    fs.rmSync(join(repository.data, 'draft'));
+    const healed = await save(repository, 'photo', 200_000);
+    // An interrupted upload leaves such a file.
+    fs.writeFileSync(join(repository.location, 'data/00', '0'.repeat(64)), 'unused');
+    assert.equal(await restic.findDamage(), undefined);
+    damagePacks(repository.location, 100_000);
+    const found = await checkAndPrune(restic, healed, facts, { retention: { last: 1 }, check: 0 });
+    assert.match(
+      found.check?.damage ?? '',
+      /db: the content of the file data\/..\/[\da-f]{64} and 1 more has changed$/,
+    );
+    assert.deepEqual(
+      await checkAndPrune(restic, healed, facts, { retention: { last: 1 }, isDamaged: true }),
+      {},
+    );
+
+    await restic.removeDamagedData();
+    const id = await restic.backup(repository.root, '_data', facts, false);
+    const repaired = await checkAndPrune(restic, id, facts, {
+      retention: {},
+      isDamaged: true,
+      check: 'repair',
+    });
+    assert.deepEqual([repaired, await idsIn(repository)], [{ check: { removed: [lost] } }, [healed, id]]);
+    const photos = [await repository.restored(healed), repository.data].map((data) =>
+      fs.readFileSync(join(data, 'photo')),
+    );
+    assert.deepEqual(photos[0], photos[1]);
+  });
+
+  it('repairs an index, and leaves incomplete snapshots of earlier data to the user', async () => {
+    const repository = current();
+    const restic = repository.restic();
+    await restic.open();
+    const earlier = await save(repository, 'file', 200_000, 'before');
+    execFileSync('find', [join(repository.location, 'data'), '-type', 'f', '-delete']);
+    const [index = ''] = fs.readdirSync(join(repository.location, 'index'));
+    fs.appendFileSync(join(repository.location, 'index', index), 'abcd');
+    assert.match((await restic.findDamage()) ?? '', /error loading index/);
+    await assert.rejects(save(repository, 'file', 10), /The repository is damaged: .* --repair/);
+    await restic.removeDamagedData();
+    const id = await save(repository, 'file', 10);
+    const { check } = await checkAndPrune(restic, id, facts, { retention: {}, check: 'repair' });
+    assert.match(check?.damage ?? '', new RegExp(`"restic forget ${earlier}"`));
+    await restic.forget([earlier]);
+    assert.equal(await restic.findDamage(), undefined);
+  });
+});
+
+describe('scheduled checks', () => {
+  it('read a small repository at once, and a large one in at most 30 parts', () => {
+    const parts = (bytes: number) => [0, 1, 2, 3].map((count) => partOf(count, bytes)).join(' ');
+    assert.deepEqual([0, 3e9, 1e12].map(parts), [
+      '1/1 1/1 1/1 1/1',
+      '1/3 2/3 3/3 1/3',
+      '1/30 2/30 3/30 4/30',
+    ]);
+  });
+});
