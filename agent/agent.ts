@@ -30,6 +30,7 @@ import { StatusReporter } from './status-reporter.ts';
 import { Worker } from './tasks/assigned-tasks.ts';
 import { type TaskFiles, TmpfsTaskFiles } from './tasks/secret-files.ts';
 import { FileTaskStore, type TaskStore } from './tasks/task-store.ts';
+import { HostDirectories } from './volumes/host-directories.ts';
 import { LocalVolumes } from './volumes/local-volumes.ts';
 
 const leaveTimeoutMs = 60_000;
@@ -71,7 +72,8 @@ export class Agent {
     this.#describer = describer;
     const { dockerSocket, runDir: directory } = options;
     this.#dockerSocket = dockerSocket && new DockerSocket({ ...dockerSocket, directory, clock, log });
-    const volumes = new LocalVolumes(engine);
+    const directories = engine.host && new HostDirectories({ ...options, host: engine.host });
+    const volumes = new LocalVolumes(engine, directories);
     const identity = () => this.#currentIdentity().identity;
     const { copies } = engine;
     const managers = () => this.#remotes.list();

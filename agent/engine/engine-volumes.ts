@@ -14,6 +14,15 @@ export interface EngineVolume {
    */
   readonly directory?: string;
   readonly marker?: VolumeMarker;
+  /** The directory of the host that the name stands for. `directory` is then absent while the host lacks it. */
+  readonly hostPath?: string;
+}
+
+/** A mount of a container: of the volume `name`, or of the host's path `source`. */
+export interface ContainerMount {
+  readonly name?: string | undefined;
+  readonly source?: string | undefined;
+  readonly isWritable: boolean;
 }
 
 /** A container that mounts a volume. */
@@ -55,8 +64,8 @@ export interface EngineVolumes {
   create(name: string, labels: Labels, options?: Labels): Promise<EngineVolume>;
   /** 'not-found' when it is missing, 'already-exists' while any container mounts it. */
   remove(name: string): Promise<void>;
-  /** Running or not. */
-  containersUsing(name: string): Promise<VolumeContainer[]>;
+  /** Running or not. With `showsData`, that function decides which mounts count, in place of the name. */
+  containersUsing(name: string, showsData?: (mount: ContainerMount) => boolean): Promise<VolumeContainer[]>;
   /**
    * Replaces the marker durably; undefined removes it. Resolves with false when the volume is missing or can't have a
    * marker here. Two calls for one volume must not overlap.

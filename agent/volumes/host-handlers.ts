@@ -1,5 +1,7 @@
 /** Measures, marks and removes volumes for the leader, and examines images and paths of the host. */
+
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
+import { ShoalError } from '../../proto/runtime/errors.ts';
 import type { HostRequests } from '../../proto/volumes/requests.ts';
 import type { VolumeContext, VolumeHandlers } from './handler-types.ts';
 import { hostReport } from './host-paths.ts';
@@ -23,6 +25,12 @@ export function hostHandlers(context: VolumeContext): VolumeHandlers<keyof HostR
       return { isMarked: await volumes.writeMarker(name, marker, isAllowed) };
     },
     remove: async ({ name }) => ({ existed: await volumes.remove(name) }),
+    async 'add-directory'(request) {
+      if (!volumes.directories)
+        throw new ShoalError('not-supported', 'a simulated engine has no directories');
+      await volumes.directories.add(request);
+      return {};
+    },
     paths: (request) => hostReport(context, request),
     async 'image-volumes'({ image, pull }, { signal }) {
       if (pull) await engine.pull(image, pull.registryAuth, signal);

@@ -99,12 +99,13 @@ export class Inventory {
   }
 }
 
-function copyOf({ name, labels, isExternal, marker }: EngineVolume): VolumeCopy {
+function copyOf({ name, labels, isExternal, marker, hostPath }: EngineVolume): VolumeCopy {
   const Stack = labels[stackLabel];
   return {
     Name: name,
     ...(isExternal && { IsExternal: true }),
     ...(Stack && { Stack }),
     ...(marker && { Marker: marker }),
+    ...(hostPath && { Path: hostPath }),
   };
 }

@@ -1,5 +1,5 @@
 /**
- * The named volumes of this node. In: the engine. Out: the volumes with their markers, and a call to the listener after
+ * The named volumes of this node. In: the engine, and the host's directories that have a volume's name. Out: the volumes with their markers, and a call to the listener after
  * each change of a marker. All parts of the agent change volumes through this class.
  */
 
@@ -8,14 +8,19 @@ import type { Labels } from '../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { isShoalError, ShoalError } from '../../proto/runtime/errors.ts';
 import type { VolumeSize } from '../../proto/volumes/requests.ts';
+import type { StagingNeeds } from '../../proto/volumes/transfer-requests.ts';
 import { taskIdLabel } from '../engine/container-spec.ts';
+import { measureDirectory } from '../engine/docker/volume-directory.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { EngineVolume, VolumeContainer } from '../engine/engine-volumes.ts';
+import type { HostDirectories } from './host-directories.ts';
 
 /** Markers to show in place of the stored ones, by the volume's name. */
 type ShownMarkers = Map<string, VolumeMarker>;
 
 export class LocalVolumes {
+  /** Absent on a simulated engine. A directory hides the engine's volume of its name, which only leads to it. */
+  readonly directories: HostDirectories | undefined;
   readonly #engine: Pick<Engine, 'volumes' | 'remove'>;
   readonly #markerWrites = pLimit(1);
   readonly #shown: ShownMarkers = new Map();
@@ -23,8 +28,9 @@ export class LocalVolumes {
   readonly #reads = new Set<ShownMarkers>();
   #onChange: () => void = () => {};
 
-  constructor(engine: Pick<Engine, 'volumes' | 'remove'>) {
+  constructor(engine: Pick<Engine, 'volumes' | 'remove'>, directories?: HostDirectories) {
     this.#engine = engine;
+    this.directories = directories;
   }
 
   /** Sets the listener for changes of markers, of which the engine sends no events. */
@@ -34,12 +40,16 @@ export class LocalVolumes {
 
   /** Without anonymous volumes. */
   list(): Promise<EngineVolume[]> {
-    return this.#read(() => this.#engine.volumes.list());
+    return this.#read(async () => {
+      const all = await this.#engine.volumes.list();
+      if (!this.directories) return all;
+      return [...new Map([...all, ...this.directories.list()].map((one) => [one.name, one])).values()];
+    });
   }
 
   async inspect(name: string): Promise<EngineVolume | undefined> {
     const [volume] = await this.#read(async () => {
-      const found = await this.#engine.volumes.inspect(name);
+      const found = await this.#keeperOf(name).inspect(name);
       return found ? [found] : [];
     });
     return volume;
@@ -50,11 +60,24 @@ export class LocalVolumes {
     return this.#engine.volumes.create(name, labels, options);
   }
 
+  /** As `create`. The staged data for a directory of the host is beside that directory. */
+  async createStaging(
+    name: string,
+    labels: Labels,
+    directory: StagingNeeds['directory'],
+  ): Promise<EngineVolume> {
+    if (!directory) return this.create(name, labels);
+    if (!this.directories) throw new ShoalError('not-supported', 'a simulated engine has no directories');
+    await this.directories.createStaging(name, labels, directory);
+    return (await this.directories.inspect(name))!;
+  }
+
   /**
    * Removes a volume and the containers of tasks that hold it and don't run. Resolves with whether it existed. Throws
-   * 'in-use' when any other container has it.
+   * 'in-use' when any other container has it. A directory of the host is only forgotten.
    */
   async remove(name: string): Promise<boolean> {
+    if (this.directories?.has(name)) return this.directories.remove(name).then(() => true);
     const containers = (await this.containersUsing(name)).filter(({ isBeingRemoved }) => !isBeingRemoved);
     const other = containers.find(({ phase, labels }) => phase === 'running' || !(taskIdLabel in labels));
     if (other) {
@@ -73,8 +96,11 @@ export class LocalVolumes {
     }
   }
 
-  containersUsing(name: string): Promise<VolumeContainer[]> {
-    return this.#engine.volumes.containersUsing(name);
+  async containersUsing(name: string): Promise<VolumeContainer[]> {
+    return this.#engine.volumes.containersUsing(
+      name,
+      this.directories && (await this.directories.mountTest(name)),
+    );
   }
 
   async readMarker(name: string): Promise<VolumeMarker | undefined> {
@@ -90,8 +116,8 @@ export class LocalVolumes {
     marker: VolumeMarker | undefined,
     isAllowed?: (stored: VolumeMarker | undefined) => boolean,
   ): Promise<boolean> {
-    const { volumes } = this.#engine;
     return this.#markerWrites(async () => {
+      const volumes = this.#keeperOf(name);
       if (isAllowed && !isAllowed((await volumes.inspect(name))?.marker)) return false;
       const isWritten = await volumes.writeMarker(name, marker);
       if (isWritten) this.#onChange();
@@ -111,8 +137,14 @@ export class LocalVolumes {
   }
 
   /** Undefined when the volume is missing or its data can't be seen. */
-  measure(name: string, signal?: AbortSignal): Promise<VolumeSize | undefined> {
-    return this.#engine.volumes.measure(name, signal);
+  async measure(name: string, signal?: AbortSignal): Promise<VolumeSize | undefined> {
+    if (!this.directories?.has(name)) return this.#engine.volumes.measure(name, signal);
+    const directory = (await this.directories.inspect(name))?.directory;
+    return directory === undefined ? undefined : measureDirectory(directory, signal);
+  }
+
+  #keeperOf(name: string) {
+    return this.directories?.has(name) ? this.directories : this.#engine.volumes;
   }
 
   async #read(read: () => Promise<EngineVolume[]>): Promise<EngineVolume[]> {

@@ -81,7 +81,7 @@ export class StartGuard {
   /** Resolves with the reason when the task must be rejected. Throws the error of the start, and when `signal` aborts. */
   async start(start: GuardedStart): Promise<string | undefined> {
     const names = namedVolumes(start.task(), this.#options.node()).map(({ name }) => name);
-    if (names.length === 0) {
+    if (names.length === 0 && recordedVolumes(start.task()).length === 0) {
       await start.withEngine(start.start());
       return undefined;
     }
@@ -134,8 +134,10 @@ export class StartGuard {
 
   async #create(task: WireTask, { name, id }: TaskVolume): Promise<void> {
     const { volumes, node } = this.#options;
-    if (await volumes.inspect(name)) return;
-    const { labels = {}, options } = namedVolumes(task, node()).find((mount) => mount.name === name) ?? {};
+    const mount = namedVolumes(task, node()).find((one) => one.name === name);
+    // The record of a bind mount has no volume.
+    if (!mount || (await volumes.inspect(name))) return;
+    const { labels, options } = mount;
     const unused = { ID: id, Generation: 0 };
     await volumes.showingMarker(name, unused, async () => {
       await volumes.create(name, labels, options);

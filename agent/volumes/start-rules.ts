@@ -32,6 +32,9 @@ export function refusalOf(
   if (marker?.ID === id && marker.Generation > generation) {
     return `volume ${name} on node ${node} is newer than the managers expected when they assigned this task (generation ${marker.Generation}, not ${generation}). ${choose}`;
   }
+  if (found?.hostPath && !found.directory) {
+    return `the directory ${found.hostPath} is missing on node ${node}. Bring it back, restore it with "shoal volume restore ${name} --force", or start without data with "shoal volume assign ${name} ${node} --empty"`;
+  }
   if (!expected) return undefined;
   if (!found || marker?.Generation === 0) {
     return `volume ${name} is missing on node ${node}, which had its data. ${choose}`;

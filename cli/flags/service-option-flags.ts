@@ -98,6 +98,11 @@ export const optionFlags: readonly ScalarFlag[] = [
     'how long a backup may pause the tasks (default 30s)',
   ),
   labelFlag(
+    '--backup-exclude <paths>',
+    'shoal.backup.exclude',
+    'the targets of mounts that backups leave out, separated by commas',
+  ),
+  labelFlag(
     '--backup-dump <command>',
     'shoal.backup.dump',
     'shell command in the task whose output is backed up in place of the files',

@@ -16,7 +16,7 @@ import { isSlotPin } from '../../proto/options/volume-mounts.ts';
 import type { TaskVolume } from '../../proto/volumes/task-volumes.ts';
 import type { View } from '../model/view.ts';
 import { volumesOfTask } from '../model/volumes/claims.ts';
-import { reportsVolumes } from '../model/volumes/copies.ts';
+import { reportsCopiesOf, reportsVolumes } from '../model/volumes/copies.ts';
 import { refusalOn } from '../model/volumes/wait-reasons.ts';
 import { forStockEngine } from './messages/container-spec.ts';
 import { isStockEngine } from './messages/node-messages.ts';
@@ -161,8 +161,11 @@ export class AssignmentSet {
 
 /** Read when the task is sent, because a record may have changed since the scheduler placed the task. */
 function volumesToCheck(view: View, task: Task): TaskVolume[] {
+  const node = view.get('node', task.NodeID);
   return volumesOfTask(view, task)
-    .filter(({ Spec }) => !isSlotPin(Spec.Name))
+    .filter(
+      (volume) => !isSlotPin(volume.Spec.Name) && (!volume.Path || (node && reportsCopiesOf(node, volume))),
+    )
     .map((volume) => {
       const { Spec, ID: id, Generation: generation, Seen: expected } = volume;
       const refusal = refusalOn(view, volume, task.NodeID);

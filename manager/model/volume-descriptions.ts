@@ -49,6 +49,7 @@ export function listedVolume(view: View, volume: Volume): ListedVolume {
     Stack: Spec.Labels[stackLabel] ?? '',
     NodeID,
     Node: ownerName(view, volume),
+    ...(volume.Path && { Path: volume.Path }),
     Generation,
     CreatedAt,
     ...stateOf(view, volume),

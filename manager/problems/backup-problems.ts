@@ -6,23 +6,19 @@ import { problemOf, theCluster } from '../../proto/problems/problem.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { serviceObject } from '../../proto/problems/shared-rules.ts';
 import type { View } from '../model/view.ts';
-import { scheduleObstacle } from '../model/volumes/backup-status.ts';
+import { unsavedData } from '../model/volumes/mount-warnings.ts';
 
 export function scheduleProblems(view: View, service: Service, sinceMs: number): Problem[] {
-  const obstacle = scheduleObstacle(view, service);
-  if (obstacle === undefined) return [];
-  return [
+  return unsavedData(view, service, sinceMs).map(({ Message, Remedy: Text }) =>
     problemOf(serviceObject(service), 'backup', {
-      Cause: `it has a backup schedule, but ${obstacle}`,
+      Cause: `it has a backup schedule, but ${Message}`,
       Advice: [
-        {
-          Text: `backups need a target (shoal swarm update --backup-target TARGET --backup-secret SECRET), and volumes of the service's stack that "shoal volume ls" lists`,
-        },
+        { Text },
         { Text: 'to remove the schedule', Command: `shoal service update --backup '' ${service.Spec.Name}` },
       ],
       sinceMs,
     }),
-  ];
+  );
 }
 
 export function backupProblems(status: BackupStatus): Problem[] {

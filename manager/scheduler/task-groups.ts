@@ -10,6 +10,7 @@ import { haveSubnets } from '../model/networks/address-supply.ts';
 import { type Attachment, clusterAttachments, hasAddresses } from '../model/networks/network-attachment.ts';
 import type { View } from '../model/view.ts';
 import { claimsOfSlot, mayClaim } from '../model/volumes/claims.ts';
+import { placedSpec } from '../model/volumes/directories.ts';
 import { type Demand, isWanted, type NodeTable } from './node-table.ts';
 import { asksGeneric, filtersFor } from './placement-filters.ts';
 import { heldTest } from './preemption.ts';
@@ -93,8 +94,9 @@ function emptyGroup(
   { RevisionID: revisionId, ServiceID }: Task,
   nodes: NodeTable,
 ): TaskGroup | undefined {
-  const spec = view.get('revision', revisionId)?.Spec;
-  if (!spec) return undefined;
+  const stored = view.get('revision', revisionId)?.Spec;
+  if (!stored) return undefined;
+  const spec = placedSpec(view, ServiceID, stored);
   const service = view.get('service', ServiceID);
   const mayChange = service && mayClaim(service.Spec) && canStore(view, 'volume');
   return {

@@ -10,6 +10,7 @@ import type { ClusterNode, Service, Task, Volume } from '../../proto/objects/obj
 import { compareTaskStates, isTerminal } from '../../proto/objects/task-state.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { isSlotPin } from '../../proto/options/volume-mounts.ts';
+import { isDirectoryName } from '../../proto/syntax/host-directory.ts';
 import { stackOfVolume } from '../model/access/ownership.ts';
 import type { Change } from '../model/change.ts';
 import { canStore } from '../model/feature-version.ts';
@@ -25,7 +26,8 @@ import {
   volumesOfTask,
 } from '../model/volumes/claims.ts';
 import { copyOn, evidenceOn, isRemovedCopy, nodesWithData } from '../model/volumes/copies.ts';
-import { lastUses, reservationState, tasksBoundTo } from '../model/volumes/last-use.ts';
+import { directoryOfPin, unrecordedPaths } from '../model/volumes/directories.ts';
+import { lastUses, reservationState, tasksBoundTo, type VolumeUse } from '../model/volumes/last-use.ts';
 import { newVolume } from '../model/volumes/records.ts';
 import { liveTasksOf, usersOf } from '../model/volumes/users.ts';
 import { refusalOn } from '../model/volumes/wait-reasons.ts';
@@ -55,10 +57,13 @@ export const volumeOwnership: Reconciler = {
 function keysFor(event: StoreEvent, view: View): readonly string[] {
   switch (event.kind) {
     case 'volume':
+      return [event.object.Spec.Name, ...(event.object.Path ? keysForUsers(view, event.object) : noKeys)];
+    case 'task': {
+      const [claims, paths] = [claimsOfTask(view, event.object), unrecordedPaths(view, event.object)];
+      return paths.length === 0 ? claims : [...claims, ...paths.map(({ nameIn }) => nameIn(1))];
+    }
     case 'removedVolume':
       return [event.object.Spec.Name];
-    case 'task':
-      return claimsOfTask(view, event.object);
     case 'service': {
       const versions = [event.object, event.previous ?? event.object];
       if (event.op === 'update' && event.object.Spec === event.previous?.Spec) return noKeys;
@@ -88,6 +93,14 @@ function keysForServices(view: View, services: readonly Service[]): string[] {
   return [...new Set(names)];
 }
 
+/** They include the pins, which follow a directory. */
+function keysForUsers(view: View, { Spec }: Volume): string[] {
+  return keysForServices(
+    view,
+    usersOf(view, Spec.Name).map(({ service }) => service),
+  );
+}
+
 function keysForNode({ op, object, previous }: Extract<StoreEvent, { kind: 'node' }>, view: View): string[] {
   const isSame = object.Volumes === previous?.Volumes && object.Status.HasLeft === previous?.Status.HasLeft;
   if (isSame && op === 'update') return [];
@@ -114,12 +127,25 @@ function settleRemovals(view: View, name: string): Change[] {
 
 /** Records a volume that tasks use already, if they all use it on one node. */
 function adopt(view: View, name: string, newId: NewId): Change[] {
-  const uses = lastUses(view, name);
+  const uses = isDirectoryName(name)
+    ? [...usesOfDirectory(view, name), ...lastUses(view, name)]
+    : lastUses(view, name);
   const node = view.get('node', uses[0]?.nodeId);
   if (!node || uses.some(({ nodeId }) => nodeId !== node.ID)) return [];
   const volume = newVolume(newId<VolumeId>(), name, stackOfVolume(view, name), node);
   const isUsed = uses.some(({ isCertain }) => isCertain);
   return [{ op: 'create', kind: 'volume', object: isUsed ? volume : { ...volume, IsReserved: true } }];
+}
+
+/** The nodes on which tasks use a path, and which have found a directory there. */
+function usesOfDirectory(view: View, name: string): VolumeUse[] {
+  return usersOf(view, name)
+    .flatMap(({ service }) => view.find('task', 'service', service.ID))
+    .filter((task) => {
+      const found = copyOn(view.get('node', task.NodeID), name)?.Path;
+      return unrecordedPaths(view, task).some(({ path, nameIn }) => path === found && nameIn(1) === name);
+    })
+    .map(({ NodeID }) => ({ nodeId: NodeID!, isCertain: true }));
 }
 
 /** A record that was created for an import or a restore stays after a failure, until the client has read the error. */
@@ -133,6 +159,13 @@ function correct(view: View, volume: Volume): Change | undefined {
   const removal: Change = { op: 'remove', kind: 'volume', id: volume.ID };
   const update = (object: Volume): Change => ({ op: 'update', kind: 'volume', object });
   if (isDeclined(view, volume.Spec.Name)) return removal;
+  const directory = directoryOfPin(view, volume.Spec.Name);
+  if (directory) {
+    // The pin outlives the mount, and tells a later deploy where the service had its data.
+    const { IsReserved, ...pin } = volume;
+    const { NodeID, Hostname } = directory;
+    return IsReserved || NodeID !== pin.NodeID ? update({ ...pin, NodeID, Hostname }) : undefined;
+  }
   if (volume.IsReserved) {
     const { IsReserved: _, ...confirmed } = volume;
     return { used: update(confirmed), unused: removal, open: undefined }[reservationState(view, volume)];

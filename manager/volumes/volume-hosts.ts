@@ -8,7 +8,7 @@ import type { VolumeReply } from '../../proto/generated/shoal/v1/VolumeReply.ts'
 import type { VolumeReport } from '../../proto/generated/shoal/v1/VolumeReport.ts';
 import type { NodeId, VolumeId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
-import type { Volume } from '../../proto/objects/objects.ts';
+import { stackLabel, type Task, type Volume } from '../../proto/objects/objects.ts';
 import type { DuplexHandle, Sink } from '../../proto/rpc/grpc-stream.ts';
 import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { untilAborted, within } from '../../proto/runtime/runtime.ts';
@@ -21,7 +21,8 @@ import type {
 } from '../../proto/volumes/requests.ts';
 import type { Commit } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
-import { copyOn, mayHoldData, reportsVolumes } from '../model/volumes/copies.ts';
+import { copyOn, mayHoldData, reportsCopiesOf, reportsVolumes } from '../model/volumes/copies.ts';
+import { unrecordedPaths } from '../model/volumes/directories.ts';
 import { InventoryWriter, type InventoryWriterOptions } from './inventory-writer.ts';
 
 /** A node is ready a moment before its stream is open. */
@@ -75,6 +76,16 @@ export class VolumeHosts {
     if (commit.kind !== 'changed') return;
     for (const event of commit.events) {
       if (event.kind === 'volume' && event.op !== 'remove') this.#mark(event.object);
+      if (
+        event.kind === 'task' &&
+        event.op === 'update' &&
+        event.object.Status.State !== event.previous?.Status.State
+      )
+        this.#addDirectories(event.object);
+      if (event.kind === 'node' && event.object.Description !== event.previous?.Description)
+        this.#addDirectoriesOn(event.object.ID);
+      if (event.kind === 'cluster' && event.object.FeatureVersion !== event.previous?.FeatureVersion)
+        for (const nodeId of this.#watchers.keys()) this.#addDirectoriesOn(nodeId);
       // The connection of a host that lost power stays open for a long time.
       if (event.kind === 'node' && (event.op === 'remove' || hasGoneDown(event)))
         this.#close(event.object.ID);
@@ -168,8 +179,10 @@ export class VolumeHosts {
     if (inventory) {
       watcher.stored = new Promise((resolve) => {
         this.#writer.write(nodeId, inventoryOfWire(inventory), () => {
+          const isFirst = !watcher.hasStoredInventory;
           watcher.hasStoredInventory = true;
           resolve();
+          if (isFirst) this.#addDirectoriesOn(nodeId);
           for (const volume of this.#options.store.find('volume', 'node', nodeId)) this.#mark(volume);
         });
       });
@@ -196,6 +209,28 @@ export class VolumeHosts {
       if (isShoalError(error, 'unavailable')) watcher.marked?.delete(ID);
       else log.warn({ volume: Spec.Name, node: NodeID, error: messageOf(error) }, 'a volume can’t be marked');
     });
+  }
+
+  #addDirectoriesOn(nodeId: NodeId): void {
+    if (!this.#watchers.get(nodeId)?.hasStoredInventory) return;
+    for (const task of this.#options.store.find('task', 'node', nodeId)) this.#addDirectories(task);
+  }
+
+  /** Only the node knows whether a task's path is a directory. It then reports a copy, which gets a record. */
+  #addDirectories(task: Task): void {
+    const { store, log } = this.#options;
+    for (const { path = '', nameIn } of unrecordedPaths(store, task)) {
+      const [node, name] = [store.get('node', task.NodeID), nameIn(1)];
+      if (!node || !this.#watchers.has(node.ID) || !reportsCopiesOf(node, { Path: path })) return;
+      const stack = store.get('service', task.ServiceID)?.Spec.Labels[stackLabel];
+      this.request(node.ID, 'add-directory', {
+        name,
+        path,
+        labels: stack ? { [stackLabel]: stack } : {},
+      }).catch((error: unknown) =>
+        log.debug({ path, node: node.ID, reason: messageOf(error) }, 'a path is not recorded'),
+      );
+    }
   }
 
   #close(nodeId: NodeId): void {

@@ -34,6 +34,8 @@ export interface RestoreVolumeRequest {
   readonly Force?: boolean;
   /** Leaves out the volumes that were saved together with NAME. */
   readonly Alone?: boolean;
+  /** The directories of the host that are restored with NAME. Each has to be named. */
+  readonly With?: readonly string[];
 }
 
 /** The response to POST /swarm/volumes/NAME/restore. */

@@ -39,6 +39,8 @@ export interface ListedVolume extends VolumeSize {
   readonly Stack: string;
   readonly NodeID: string;
   readonly Node: string;
+  /** The directory of the node that has the data. Absent for a volume of the engine. */
+  readonly Path?: string;
   readonly Generation: number;
   readonly CreatedAt?: string;
   readonly State: VolumeState;
@@ -95,6 +97,8 @@ export interface ListedOldCopy extends ListedCopy {
 
 /** An element of GET /swarm/volume-copies: data on a node that is not the current data of a recorded volume. */
 export interface OtherCopy extends VolumeSize {
+  /** Of a directory of the node. */
+  readonly Path?: string;
   readonly Name: string;
   /** The stack that it was created for; empty when the node doesn't know. */
   readonly Stack: string;
@@ -170,6 +174,8 @@ export interface VolumeRemovalPlan extends ActionPlan {
 export interface MovePlan extends ActionPlan {
   /** The node that the plan is for. Absent when no node was named and none is suitable. */
   readonly NodeID?: string;
+  /** Why a drain leaves the volume, and those that move with it, on their node. `Reason` completes "because …". */
+  readonly Stays?: { readonly Reason: string; readonly Volumes: readonly string[] };
   /** All other nodes, the best first. */
   readonly Targets: readonly { readonly ID: string; readonly Name: string; readonly Refusal?: string }[];
 }

@@ -6,6 +6,8 @@ import type { Labels } from './service-spec.ts';
 export interface Volume extends Meta<VolumeId> {
   /** Name: the engine's name of the volume, or that of a pinned slot (slotPinName). Labels: the stack's label. */
   Spec: { Name: string; Labels: Labels };
+  /** The directory of the owner's host that has the data. Absent: the data is in the engine's volume. */
+  Path?: string;
   /** The owner. It may have been removed from the cluster. */
   NodeID: NodeId;
   /** The owner's name when it became the owner, for messages after its removal. */
@@ -116,6 +118,8 @@ export interface VolumeCopy {
   Name: string;
   /** It has another driver than `local`, or options such as an NFS server: its data is not only in this volume. */
   IsExternal?: true;
+  /** The directory of the host that the name stands for. */
+  Path?: string;
   /** The stack that it was created for, by its label, if its name begins with that stack's. */
   Stack?: string;
   /** Absent where the cluster has not marked the volume, or the agent can't see the engine's directories. */

@@ -22,6 +22,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `routes`: serves routes with HAProxy
  * - `verified-copies`: computes the digests by which a move compares a volume with its copy
  * - `repository-checks`: checks and repairs the repositories of backups
+ * - `host-directories`: treats the directories that Compose projects use in place as volumes
  */
 export const agentCapabilities = [
   'proxy-protocol',
@@ -36,6 +37,7 @@ export const agentCapabilities = [
   'routes',
   'verified-copies',
   'repository-checks',
+  'host-directories',
 ] as const;
 export type AgentCapability = (typeof agentCapabilities)[number];
 

@@ -127,6 +127,8 @@ export interface ServiceOptions {
   readonly 'backup.maxPause': number;
   /** A shell command for its task, whose output is saved in place of the files. */
   readonly 'backup.dump': string | undefined;
+  /** The targets of the mounts that its backups leave out. */
+  readonly 'backup.exclude': readonly string[];
   /** What answers on the Docker socket that its containers mount. */
   readonly dockerSocket: DockerSocketTarget;
 }
@@ -185,6 +187,7 @@ const options: { readonly [K in keyof ServiceOptions]: Option<ServiceOptions[K]>
   'backup.mode': { absent: 'pause', parse: (value) => oneOf(['pause', 'live'], value) },
   'backup.maxPause': { absent: 30_000, parse: parseMaxPause },
   'backup.dump': { absent: undefined, parse: parseCommand },
+  'backup.exclude': { absent: [], parse: (value) => value.split(',').map((one) => parsePath(one.trim())) },
   dockerSocket: { absent: 'cluster', parse: (value) => oneOf(dockerSocketTargets, value) },
 };
 

@@ -2,11 +2,19 @@
  * Reads from a service's spec which named volumes its tasks mount, and which rules apply to them. Pure. Managers and
  * agents both use it.
  */
-import type { Labels, Mount, ServiceSpec } from '../objects/objects.ts';
+
+import { type Labels, type Mount, type ServiceSpec, stackLabel } from '../objects/objects.ts';
+import {
+  directoryName,
+  hostPathLabel,
+  isDirectoryName,
+  isOfSystem,
+  projectServiceLabel,
+} from '../syntax/host-directory.ts';
 import { expand } from '../syntax/template.ts';
 import { serviceOption } from './service-options.ts';
 
-/** A named volume in the tasks of a service. */
+/** A named volume in the tasks of a service, or a path of the host that a Compose project uses in place. */
 export interface VolumeMount {
   /**
    * What its name depends on. `service`: all tasks have the same name. With `node` and `task`, the name is not known
@@ -16,6 +24,11 @@ export interface VolumeMount {
   /** Whether the spec leaves its data to the node's disk. */
   readonly isLocal: boolean;
   readonly isWritable: boolean;
+  readonly target: string;
+  /** The path of the host. It gets a record once its node has found a directory there. */
+  readonly path?: string | undefined;
+  /** It is a bind mount, so the engine knows no volume of its name. */
+  readonly isBind?: true;
   /** The slot of a global service's task is the id of its node. */
   nameIn(slot: number | string): string;
 }
@@ -28,9 +41,11 @@ export function volumeMountsOf(spec: ServiceSpec, serviceId: string): readonly V
   if (!all?.length) return noMounts;
   const cached = known.get(spec);
   if (cached?.serviceId === serviceId) return cached.mounts;
-  const mounts = all
-    .filter(({ Type, Source }) => Type === 'volume' && Source)
-    .map((mount) => volumeMount(mount, spec, serviceId));
+  const mounts = all.flatMap((mount) =>
+    mount.Type === 'volume' && mount.Source
+      ? volumeMount(mount, spec, serviceId)
+      : directoryMount(mount, spec),
+  );
   known.set(spec, { serviceId, mounts });
   return mounts;
 }
@@ -55,8 +70,25 @@ function volumeMount(mount: Mount, { Name, Labels }: ServiceSpec, ID: string): V
     scope: (['task', 'node', 'slot'] as const).find((one) => variants[one] !== nameIn(1)) ?? 'service',
     isLocal: isLocalVolume(driver, Options),
     isWritable: mount.ReadOnly !== true,
+    target: mount.Target,
+    path: isDirectoryName(source) && hostPathOf(mount) === Options.device ? Options.device : undefined,
     nameIn: (slot) => nameIn(slot),
   };
+}
+
+/** Other services than those of Compose projects may run on any node, as in Docker Swarm. */
+function directoryMount(mount: Mount, { Labels }: ServiceSpec): VolumeMount[] {
+  const [path, stack] = [hostPathOf(mount), Labels[stackLabel]];
+  if (!path || !stack || !(projectServiceLabel in Labels) || path.includes('{{')) return [];
+  const name = directoryName(stack, path);
+  const use = { isWritable: mount.ReadOnly !== true, target: mount.Target };
+  return [{ scope: 'service', isLocal: false, isBind: true, path, ...use, nameIn: () => name }];
+}
+
+/** The file or directory of the host that a mount shows, unless it belongs to the system. */
+export function hostPathOf({ Type, Source, VolumeOptions }: Mount): string | undefined {
+  if (Type === 'bind') return Source && !isOfSystem(Source) && !systemPath.test(Source) ? Source : undefined;
+  return VolumeOptions?.DriverConfig?.Options?.device && VolumeOptions.Labels?.[hostPathLabel];
 }
 
 /** Whether a volume keeps its data in the engine's directory. Apart from a quota, the options of `local` mount something. */
@@ -74,6 +106,12 @@ export function writableBinds(spec: ServiceSpec): string[] {
   );
 }
 
+/** Whether the service's backups are to leave out the mount at `target`. */
+export function isExcluded({ Labels }: ServiceSpec, target: string): boolean {
+  const plain = (path: string) => path.replace(/\/+$/, '');
+  return serviceOption(Labels, 'backup.exclude').some((one) => plain(one) === plain(target));
+}
+
 /** Whether a service with these labels lets the old and the new container of a slot write one volume together. */
 export function allowsOverlap(labels: Labels): boolean {
   return serviceOption(labels, 'volume.overlap') || serviceOption(labels, 'volume.sticky') === false;
@@ -82,7 +120,7 @@ export function allowsOverlap(labels: Labels): boolean {
 /** The volume because of which a slot's old task has to stop before the new one starts; undefined: there is none. */
 export function exclusiveVolume(spec: ServiceSpec, serviceId = ''): string | undefined {
   const mount = volumeMountsOf(spec, serviceId).find(
-    ({ isWritable, scope }) => isWritable && scope !== 'task',
+    ({ isWritable, isBind, scope }) => isWritable && !isBind && scope !== 'task',
   );
   return mount && !allowsOverlap(spec.Labels) ? mount.nameIn(1) : undefined;
 }

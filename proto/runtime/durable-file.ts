@@ -75,6 +75,12 @@ async function writePieces(
   }
 }
 
+/** Renames a file or directory that is complete, so that the new name survives a power failure. */
+export async function renameDurably(from: string, to: string): Promise<void> {
+  await rename(from, to);
+  for (const changed of new Set([dirname(to), dirname(from)])) await flushDirectory(changed);
+}
+
 /** Makes new and renamed entries of `directory` survive a power failure, where the system allows that. */
 export async function flushDirectory(directory: string): Promise<void> {
   let handle: FileHandle | undefined;

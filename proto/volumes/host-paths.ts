@@ -12,8 +12,7 @@ export interface HostPathsRequest {
 
 export const maxHostPaths = 2_000;
 
-/** The label of a volume that stands for a path of its host. Its value is that path. */
-export const hostPathLabel = 'shoal.host-path';
+export { hostPathLabel } from '../syntax/host-directory.ts';
 
 /**
  * The label of a volume for a relative path. Its value is `IDENTITY-PATH`, two hashes of the project's directory on the

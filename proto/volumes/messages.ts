@@ -9,13 +9,15 @@ import { asShoalError, isErrorCode, ShoalError } from '../runtime/errors.ts';
 export const maxReportedVolumes = 5_000;
 /** Volumes are directories, whose names can't be longer. */
 const maxNameLength = 255;
+const maxPathLength = 4_096;
 const maxIdLength = 64;
 
 export function wireInventory(copies: readonly VolumeCopy[]): VolumeInventory {
   return {
-    volumes: copies.map(({ Name, IsExternal, Stack, Marker }) => ({
+    volumes: copies.map(({ Name, IsExternal, Stack, Marker, Path }) => ({
       name: Name,
       ...(IsExternal && { is_external: true }),
+      ...(Path && { is_external: true, path: Path }),
       ...(Stack && { stack: Stack }),
       ...(Marker && { marker_id: Marker.ID, marker_generation: Marker.Generation }),
     })),
@@ -30,7 +32,7 @@ export function inventoryOfWire({ volumes = [] }: VolumeInventory): VolumeCopy[]
     if (name === '' || name.length > maxNameLength || id.length > maxIdLength) continue;
     byName.set(name, {
       Name: name,
-      ...(is_external && { IsExternal: true }),
+      ...(entry.path ? { Path: entry.path.slice(0, maxPathLength) } : is_external && { IsExternal: true }),
       ...(stack && name.startsWith(`${stack}_`) && { Stack: stack }),
       ...(id !== '' && { Marker: { ID: asId<VolumeId>(id), Generation } }),
     });

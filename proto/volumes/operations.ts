@@ -42,6 +42,8 @@ export interface MoveRequest {
   /** Absent: the managers choose a node. */
   readonly Node?: string;
   readonly Force?: boolean;
+  /** The other directories of the host that move with the volume. Each has to be named. */
+  readonly With?: readonly string[];
 }
 
 /** The response of routes that start an operation. GET /swarm/volumes/NAME shows its progress and its outcome. */
@@ -50,6 +52,8 @@ export interface StartedOperation {
   readonly ID: string;
   readonly Volumes: readonly string[];
   readonly Node: string;
+  /** The directories of the host that a move takes along. */
+  readonly Paths?: readonly string[];
 }
 
 /** The header of an export's response with the id of its operation, whose outcome says why a response broke off. */

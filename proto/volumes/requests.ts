@@ -1,5 +1,6 @@
 /** What the leader can ask of a node about its volumes. Requests, progress and responses are sent as JSON. */
 
+import type { Labels } from '../objects/objects.ts';
 import type { VolumeMarker } from '../objects/volume.ts';
 import type { BackupRequests } from './backup-requests.ts';
 import type { HostPathsRequest, HostReport } from './host-paths.ts';
@@ -34,6 +35,19 @@ export interface HostRequests {
   remove: {
     request: { readonly name: string };
     response: { readonly existed: boolean };
+  };
+  /**
+   * Reports a directory of the host under a volume's name from now on. Fails unless a directory is at `path`. With
+   * `contents`, it must hold data, or must hold none and is created if it is missing.
+   */
+  'add-directory': {
+    request: {
+      readonly name: string;
+      readonly path: string;
+      readonly labels: Labels;
+      readonly contents?: 'data' | 'none';
+    };
+    response: Record<string, never>;
   };
   /** What the host has of a compose project's data. */
   paths: { request: HostPathsRequest; response: HostReport };

@@ -34,6 +34,8 @@ export interface StagingNeeds {
   readonly program?: 'rsync' | 'tar' | undefined;
   /** The `remap` of the node that the data comes from. */
   readonly remap?: string | undefined;
+  /** The data is for this directory of the host. `isForced`: it may replace data that the cluster does not know. */
+  readonly directory?: { readonly path: string; readonly isForced: boolean } | undefined;
 }
 
 interface CopyPass {

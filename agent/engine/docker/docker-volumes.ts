@@ -7,7 +7,7 @@ import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 import { delay } from '../../../proto/runtime/runtime.ts';
 import type { VolumeSize } from '../../../proto/volumes/requests.ts';
-import type { EngineVolume, EngineVolumes, VolumeContainer } from '../engine-volumes.ts';
+import type { ContainerMount, EngineVolume, EngineVolumes, VolumeContainer } from '../engine-volumes.ts';
 import { isDataDirectory, measureDirectory, readMarker, writeMarker } from './volume-directory.ts';
 
 /**
@@ -31,7 +31,7 @@ interface ListedContainer {
   Names?: string[] | null;
   State: string;
   Labels?: Record<string, string> | null;
-  Mounts?: { Name?: string; RW?: boolean }[] | null;
+  Mounts?: { Name?: string; Source?: string; RW?: boolean }[] | null;
   NetworkSettings?: { Networks?: Record<string, unknown> | null } | null;
 }
 
@@ -88,9 +88,19 @@ export class DockerVolumes implements EngineVolumes {
     await this.#api.delete(volumePath(name));
   }
 
-  async containersUsing(name: string): Promise<VolumeContainer[]> {
-    const filters = JSON.stringify({ volume: [name] });
-    const list = () => this.#api.get<ListedContainer[]>('/containers/json', { all: true, filters });
+  async containersUsing(
+    name: string,
+    showsData?: (mount: ContainerMount) => boolean,
+  ): Promise<VolumeContainer[]> {
+    const filters = JSON.stringify(showsData ? {} : { volume: [name] });
+    const mountsOf = ({ Mounts }: ListedContainer) =>
+      (Mounts ?? [])
+        .map(({ Name, Source, RW }) => ({ name: Name, source: Source, isWritable: RW !== false }))
+        .filter(showsData ?? ((mount) => mount.name === name));
+    const list = async () => {
+      const all = await this.#api.get<ListedContainer[]>('/containers/json', { all: true, filters });
+      return showsData ? all.filter((container) => mountsOf(container).length > 0) : all;
+    };
     let listed = await list();
     // A task's container is removed right after it has ended, which is when moves and removals of volumes go on.
     for (const waitMs of removalWaitsMs) {
@@ -98,14 +108,14 @@ export class DockerVolumes implements EngineVolumes {
       await delay(this.#api.clock, waitMs);
       listed = await list();
     }
-    return listed.map(({ Id, Names, State, Labels, Mounts, NetworkSettings }) => ({
+    return listed.map(({ Id, Names, State, Labels, NetworkSettings }, at) => ({
       id: Id,
       name: Names?.[0]?.slice(1) ?? Id,
       labels: Labels ?? {},
       // A container that is being removed by force may still run.
       phase: phaseOfState[State] ?? 'running',
       isBeingRemoved: State === 'removing',
-      isWriter: (Mounts ?? []).some((mount) => mount.Name === name && mount.RW !== false),
+      isWriter: mountsOf(listed[at]!).some(({ isWritable }) => isWritable),
       isStartPrevented: missingNetwork in (NetworkSettings?.Networks ?? {}),
     }));
   }

@@ -3,12 +3,13 @@
  * each volume, which has the volume's data as the directory `_data`; staging volumes that are filled from snapshots.
  */
 
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import pLimit from 'p-limit';
 import type { RepositoryAccess } from '../../../proto/backup/backup-secret.ts';
 import { Restic, volumeRepository } from '../../../proto/backup/restic.ts';
 import { type Snapshot, type SnapshotFacts, shortId } from '../../../proto/backup/snapshot-tags.ts';
 import { checkAndPrune, type Upkeep, uploadMakingRoom } from '../../../proto/backup/upkeep.ts';
+import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import type { BackupRequest, BackupRequests, SavedVolume } from '../../../proto/volumes/backup-requests.ts';
 import type { VolumeCall, VolumeContext, VolumeHandlers } from '../handler-types.ts';
 import { takingTurns } from '../turns.ts';
@@ -44,7 +45,7 @@ export function backupHandlers(context: VolumeContext): VolumeHandlers<keyof Bac
       progress({ text: `downloading and verifying snapshot ${shortId(snapshot)}` });
       const restic = resticFor(context, access, name, signal);
       await inTurn(staging, () =>
-        restoreSnapshot({ ...context, journal, signal }, restic, snapshot, staging),
+        restoreSnapshot({ ...context, journal, signal }, restic, snapshot, staging, isDirectoryName(name)),
       );
       return {};
     },
@@ -130,8 +131,10 @@ class Backups {
         progress({ text: `uploading ${source.name}` });
         const bytes = dumpBytes ?? (await context.volumes.measure(source.name, signal))?.bytes ?? 0;
         const facts = factsOf(request, source, bytes);
+        // restic can't give an entry another name.
+        const entry = method.mode === 'live' ? basename(source.directory) : dataEntry;
         const id = await uploadMakingRoom(source.restic, facts, source.upkeep, () =>
-          source.restic.backup(directories[index]!, dataEntry, facts, method.mode !== 'live'),
+          source.restic.backup(directories[index]!, entry, facts, method.mode !== 'live'),
         );
         saved.push({ name: source.name, snapshot: shortId(id), bytes });
       }

@@ -1,7 +1,9 @@
 /** Finds the directories of volumes, and checks the free space beside them. */
+
 import { statfs } from 'node:fs/promises';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { SourceVolume } from '../../../proto/volumes/transfer-requests.ts';
+import { requireOneFileSystem } from '../host-directories.ts';
 import type { LocalVolumes } from '../local-volumes.ts';
 import { directoryOf, hasMarker } from '../transfer/data-swap.ts';
 
@@ -14,6 +16,8 @@ const reserveBytes = 256 * 1024 * 1024;
 export interface RecordedData {
   readonly name: string;
   readonly directory: string;
+  /** The directory has a name of its own, and the directory around it is not ours to write to. */
+  readonly isOfHost?: boolean;
 }
 
 /** Throws unless the node has the recorded copy: the backups of an empty volume would displace the good ones. */
@@ -22,7 +26,10 @@ export async function recordedData(
   { name, marker }: SourceVolume,
 ): Promise<RecordedData> {
   const volume = await volumes.inspect(name);
-  if (volume && (!marker || hasMarker(volume, marker))) return { name, directory: directoryOf(volume) };
+  if (volume && (!marker || hasMarker(volume, marker))) {
+    await requireOneFileSystem(volume);
+    return { name, directory: directoryOf(volume), isOfHost: volume.hostPath !== undefined };
+  }
   const message = `volume ${name} is missing or was replaced: see "shoal volume inspect --pretty ${name}"`;
   throw new ShoalError('failed-precondition', message);
 }

@@ -2,6 +2,7 @@
  * Records the staging directories and paused containers of the backups in progress, and cleans up after a daemon that
  * was killed. The file exists only during backups.
  */
+
 import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import pLimit from 'p-limit';
@@ -9,6 +10,7 @@ import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { readRebuildableJsonFile, writeJsonFile } from '../../../proto/runtime/json-file.ts';
 import { runProgram } from '../../../proto/runtime/run-program.ts';
 import type { VolumeContext } from '../handler-types.ts';
+import type { RecordedData } from './data-directories.ts';
 
 interface Entry {
   readonly directories?: readonly string[];
@@ -32,14 +34,19 @@ export class Journal {
 
   /**
    * Runs `work` with a new directory beside each of the data directories. There it is on the same disk, no container can
-   * reach it, and the engine removes it with the volume.
+   * reach it, and the engine removes it with the volume. For a directory of the host, it is in the daemon's directory.
    */
   withDirectories<T>(
-    beside: readonly { readonly directory: string }[],
+    beside: readonly Pick<RecordedData, 'directory' | 'isOfHost'>[],
     work: (directories: string[]) => Promise<T>,
   ): Promise<T> {
-    const name = `shoal-backup-${Buffer.from(this.#context.random.bytes(6)).toString('hex')}`;
-    const directories = beside.map(({ directory }) => join(dirname(directory), name));
+    const { random, dataDir } = this.#context;
+    const directories = beside.map(({ directory, isOfHost }) =>
+      join(
+        isOfHost ? dataDir : dirname(directory),
+        `shoal-backup-${Buffer.from(random.bytes(6)).toString('hex')}`,
+      ),
+    );
     return this.#during({ directories }, async () => {
       try {
         for (const directory of directories) await mkdir(directory, { mode: 0o700 });

@@ -1,5 +1,5 @@
 /** Fills a staging volume from a snapshot. The volume stays empty until the restored files are complete and verified. */
-import { lstat, rename } from 'node:fs/promises';
+import { lstat, readdir, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Restic } from '../../../proto/backup/restic.ts';
 import { shortId } from '../../../proto/backup/snapshot-tags.ts';
@@ -16,6 +16,7 @@ export async function restoreSnapshot(
   restic: Restic,
   snapshot: string,
   staging: string,
+  isOfHost = false,
 ): Promise<void> {
   const volume = await volumes.inspect(staging);
   if (!volume || !(stagingLabel in volume.labels))
@@ -25,7 +26,9 @@ export async function restoreSnapshot(
   if (!(await isEmpty(directory))) return;
   await journal.withDirectories([{ directory }], async ([temporary = '']) => {
     await restic.restore(snapshot, temporary);
-    const restored = join(temporary, dataEntry);
+    // The live backup of a host's directory has that directory's name.
+    const [first = dataEntry, ...others] = isOfHost ? await readdir(temporary) : [];
+    const restored = join(temporary, others.length === 0 ? first : dataEntry);
     if (!(await lstat(restored).catch(() => undefined))?.isDirectory()) {
       const message = `snapshot ${shortId(snapshot)} has no directory ${dataEntry}, so Shoal did not make it: restore it with restic, and use "shoal volume import"`;
       throw new ShoalError('failed-precondition', message);

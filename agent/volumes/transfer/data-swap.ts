@@ -18,8 +18,13 @@ export function hasMarker(volume: EngineVolume | undefined, { ID, Generation }: 
   return volume?.marker?.ID === ID && volume.marker.Generation === Generation;
 }
 
-export function directoryOf({ name, directory }: EngineVolume): string {
+export function directoryOf({ name, directory, hostPath }: EngineVolume): string {
   if (directory !== undefined) return directory;
+  if (hostPath)
+    throw new ShoalError(
+      'failed-precondition',
+      `the directory ${hostPath} is missing: bring it back, or run "shoal volume restore ${name} --force"`,
+    );
   throw new ShoalError(
     'not-supported',
     `shoald can't see the directory of volume ${name}. It must run as root on the engine's host; in a container, mount the engine's directory of volumes at the same path`,
@@ -29,7 +34,14 @@ export function directoryOf({ name, directory }: EngineVolume): string {
 export async function activate(context: Context, name: string, staging: string, marker: VolumeMarker) {
   const { volumes } = context;
   const present = await volumes.inspect(name);
-  if (!hasMarker(present, marker)) {
+  if (
+    !hasMarker(present, marker) &&
+    volumes.directories &&
+    (present?.hostPath || volumes.directories.has(staging))
+  ) {
+    await requireNoContainer(context, name);
+    await volumes.directories.activate(name, staging, marker);
+  } else if (!hasMarker(present, marker)) {
     const staged = await volumes.inspect(staging);
     if (!staged) throw new ShoalError('not-found', `the staging volume of ${name} was removed`);
     // Without a directory, its data was moved before a crash.
@@ -45,11 +57,14 @@ export async function activate(context: Context, name: string, staging: string, 
   await volumes.remove(staging);
 }
 
+async function requireNoContainer({ volumes }: Context, name: string): Promise<void> {
+  const running = (await volumes.containersUsing(name)).find(({ phase }) => phase === 'running');
+  if (running) throw new ShoalError('in-use', `container ${running.name} uses volume ${name}: stop it`);
+}
+
 async function makeRoom(context: Context, present: EngineVolume, labels: EngineVolume['labels']) {
   const { volumes } = context;
-  const running = (await volumes.containersUsing(present.name)).find(({ phase }) => phase === 'running');
-  if (running)
-    throw new ShoalError('in-use', `container ${running.name} uses volume ${present.name}: stop it`);
+  await requireNoContainer(context, present.name);
   if (present.isExternal)
     throw new ShoalError('in-use', `volume ${present.name} has a driver or a network server: remove it`);
   await keepAsOldCopy(context, present);
@@ -64,7 +79,7 @@ async function makeRoom(context: Context, present: EngineVolume, labels: EngineV
 export async function retire(context: Context, name: string, marker: VolumeMarker): Promise<void> {
   const { volumes } = context;
   const present = await volumes.inspect(name);
-  if (!present || !hasMarker(present, marker)) return;
+  if (!present || present.hostPath || !hasMarker(present, marker)) return;
   const containers = await volumes.containersUsing(name);
   const other = containers.find(({ phase, labels }) => phase === 'running' || !(taskIdLabel in labels));
   // A task that ran while its node was away is about to be stopped.

@@ -21,6 +21,7 @@ import type {
 import { taskIdLabel } from '../../engine/container-spec.ts';
 import type { EngineVolume } from '../../engine/engine-volumes.ts';
 import type { VolumeContext, VolumeHandlers } from '../handler-types.ts';
+import { requireOneFileSystem } from '../host-directories.ts';
 import { takingTurns } from '../turns.ts';
 import { activate, directoryOf, hasMarker, retire } from './data-swap.ts';
 import { digestOf } from './digest.ts';
@@ -112,6 +113,7 @@ class Transfers {
     const volume = await this.#context.volumes.inspect(name);
     if (!volume) throw new ShoalError('not-found', `volume ${name} is missing`);
     directoryOf(volume);
+    await requireOneFileSystem(volume);
     if (!marker || hasMarker(volume, marker)) return volume;
     throw new ShoalError(
       'failed-precondition',
@@ -141,7 +143,11 @@ class Transfers {
         `the engines differ in userns-remap: root in a container is ${await this.#remap()} here and ${remap} on the volume's node, so the files would have the wrong owners. Give both engines the same setting`,
       );
     }
-    const created = await this.#context.volumes.create(staging, { ...labels, [stagingLabel]: name });
+    const created = await this.#context.volumes.createStaging(
+      staging,
+      { ...labels, [stagingLabel]: name },
+      request.directory,
+    );
     const { bavail, bsize } = await statfs(directoryOf({ ...created, name }));
     const needed = freeBytes * (1 + spareShare) + spareBytes;
     if (bavail * bsize >= needed) return;

@@ -34,7 +34,7 @@ export function leftOverTable(volumes: readonly ListedVolume[], copies: readonly
     ...unused.map((one) => ({
       ...one,
       what: `not mounted by stack ${one.Stack}`,
-      removal: `shoal volume rm ${one.Name}`,
+      removal: `shoal volume rm ${one.Name}${byHand(one)}`,
     })),
     ...copies
       .filter(({ Status }) => Status !== 'in-use')
@@ -49,9 +49,14 @@ function descriptionOf({ Status, KeptUntil = '' }: OtherCopy): string {
   return Status === 'unused' ? 'mounted by no service' : `${Status} copy`;
 }
 
-function removalOf({ Name, Node, IsNodeDown, IsLastResort }: OtherCopy): string {
+function removalOf({ Name, Node, IsNodeDown, IsLastResort, ...copy }: OtherCopy): string {
   if (IsNodeDown) return `(node ${Node} is down)`;
   return IsLastResort
     ? '(keep it: the current data is not available)'
-    : `shoal volume rm --node ${Node} ${Name}`;
+    : `shoal volume rm --node ${Node} ${Name}${byHand(copy)}`;
+}
+
+/** The cluster only forgets a directory of the host. */
+function byHand({ Path }: { readonly Path?: string }): string {
+  return Path ? ` # and delete ${Path} there` : '';
 }

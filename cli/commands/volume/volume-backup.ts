@@ -8,7 +8,7 @@ import type {
 import { shortId } from '../../../proto/backup/snapshot-tags.ts';
 import { dumpFile } from '../../../proto/volumes/backup-requests.ts';
 import type { StartedOperation } from '../../../proto/volumes/operations.ts';
-import type { Context } from '../../client/command-context.ts';
+import { type Context, collect } from '../../client/command-context.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
 import { binarySize } from '../../output/value-text.ts';
 import { followOperation, progressLine } from './operation-progress.ts';
@@ -24,6 +24,7 @@ interface RestoreFlags extends WaitFlags {
   readonly as?: string;
   readonly force?: boolean;
   readonly alone?: boolean;
+  readonly with?: string[];
 }
 
 const timeOf = ({ Time }: ListedSnapshot) => Time.replace(/\.\d+/, '');
@@ -65,6 +66,7 @@ export function addVolumeBackup(volume: Command, context: Context): void {
     .option('--node <node>', "the node that gets the data (default: the volume's node)")
     .option('--as <name>', 'restore to a volume of this name')
     .option('-f, --force', 'replace existing data, which is kept as an old copy for a week')
+    .option('--with <volume>', 'also restore this directory of the host, which was saved with it', collect)
     .option('--alone', 'do not restore the volumes that were saved together with it')
     .action((name: string, snapshot: string, flags: RestoreFlags) => restore(context, name, snapshot, flags));
 }
@@ -102,6 +104,7 @@ async function restore(context: Context, name: string, wanted: string, flags: Re
     As: flags.as ?? '',
     Force: flags.force === true,
     Alone: flags.alone === true,
+    ...(flags.with && { With: flags.with }),
   };
   const { ID, Volumes, Node, Snapshot, LeftOut } = await context
     .client()

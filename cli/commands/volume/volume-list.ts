@@ -29,7 +29,7 @@ export function addList(volume: Command, context: Context): void {
         showsLeftOver ? getOtherCopies(context.client(), { size: true }) : [],
       ]);
       volumes.sort((a, b) => naturalOrder(a.Name, b.Name));
-      printList(volumes, columns(context.clock.now()), ({ Name }) => Name, flags);
+      printList(volumes, columns(context.clock.now(), volumes), ({ Name }) => Name, flags);
       if (quiet || format) return;
       for (const { Name, Problem } of volumes)
         if (Problem)
@@ -43,7 +43,7 @@ export function addList(volume: Command, context: Context): void {
   command.options.find(({ long }) => long === '--quiet')!.description = 'only display volume names';
 }
 
-function columns(nowMs: number): Column<ListedVolume>[] {
+function columns(nowMs: number, volumes: readonly ListedVolume[]): Column<ListedVolume>[] {
   const time = (at: string | undefined) => (at ? ago(at, nowMs) : '');
   return [
     { heading: 'ID', field: 'ID', value: (row) => row.ID, hidden: true },
@@ -55,6 +55,12 @@ function columns(nowMs: number): Column<ListedVolume>[] {
     { heading: 'USERS', field: 'Users', value: (row) => row.Users.map(userName).join(', ') },
     { heading: 'LAST BACKUP', field: 'LastBackup', value: (row) => backupText(row, nowMs) },
     { heading: 'STATE', field: 'State', value: stateText, raw: (row) => row.State },
+    {
+      heading: 'PATH',
+      field: 'Path',
+      value: (row) => row.Path ?? '',
+      hidden: !volumes.some(({ Path }) => Path),
+    },
   ];
 }
 
@@ -83,6 +89,7 @@ function pretty(volume: InspectedVolume, nowMs: number): string {
     Name,
     Stack,
     Node,
+    Path: volume.Path,
     State: stateText(volume),
     Problem:
       Problem &&

@@ -1,15 +1,21 @@
 /** What commands about nodes and tasks say about volumes. They succeed without it, for example with an older daemon. */
 
-import { type ListedVolume, type ListedVolumeUser, userName } from '../../../proto/api/volumes.ts';
+import {
+  type ListedVolume,
+  type ListedVolumeUser,
+  type MovePlan,
+  userName,
+} from '../../../proto/api/volumes.ts';
 import type { Service, Task } from '../../../proto/objects/objects.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { groupBy } from '../../../proto/runtime/grouping.ts';
+import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import type { ApiClient } from '../../client/api-client.ts';
 import { type Context, filterQuery } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import { copyLines } from '../../output/volume-text.ts';
-import { getVolume, getVolumes } from './volume-requests.ts';
+import { getVolume, getVolumes, volumePath } from './volume-requests.ts';
 
 function volumesWith(client: ApiClient, ...filters: string[]): Promise<ListedVolume[]> {
   return getVolumes(client, { filters: filterQuery(filters) }).catch(() => []);
@@ -55,9 +61,22 @@ export async function warnOfWaitingServices(
         : `stops${isAtOnce ? '' : ' in about 10 s'} and does not run while node ${Node} is drained`;
     printNote(`Warning: ${userName(user)} ${effect}, because ${reason}.`);
   }
-  printNote(
-    `To run ${users.length === 1 ? 'it' : 'them'} on other nodes: shoal node drain ${Node} --move-volumes`,
-  );
+  for (const way of await waysToLeave(client, users))
+    printNote(`To run ${users.length === 1 ? 'it' : 'them'} on other nodes: ${way}`);
+}
+
+/** A drain moves no directory of the host, and no volume that is mounted with one. */
+async function waysToLeave(client: ApiClient, users: readonly BoundUser[]): Promise<Set<string>> {
+  const ways = new Set<string>();
+  for (const { Name, Node } of new Set(users.map(({ volumes }) => volumes[0]!))) {
+    const plan = await client.post<MovePlan>(`${volumePath(Name)}/move/plan`, {}).catch(() => undefined);
+    const { Volumes = [] } = plan?.Stays ?? {};
+    const [first, ...others] = Volumes.filter(isDirectoryName);
+    const named = others.map((other) => ` --with ${other}`).join('');
+    if (!plan?.Stays) ways.add(`shoal node drain ${Node} --move-volumes`);
+    else if (first) ways.add(`shoal volume move ${first} NODE${named}`);
+  }
+  return ways;
 }
 
 /** Throws when only tasks are left on a drained node that will never leave it, so that waiting would not end. */

@@ -2,8 +2,10 @@
  * Checks the object that a path names. Pure. Without this, another stack's object would be reported as missing, and
  * a plan would say whether a guess equals its spec.
  */
+
 import type { Caller } from '../../../proto/objects/access.ts';
 import { asId, type VolumeId } from '../../../proto/objects/ids.ts';
+import { missingGrant } from '../../model/access/change-rights.ts';
 import {
   grantFor,
   hasStack,
@@ -13,6 +15,7 @@ import {
   stackOfVolume,
 } from '../../model/access/ownership.ts';
 import { seesVolume, visibleObject } from '../../model/access/visibility.ts';
+import { directoryNeeds } from '../../model/access/volume-rights.ts';
 import { type Kind, nameOf } from '../../model/tables.ts';
 import type { View } from '../../model/view.ts';
 import { search } from '../http/lookup.ts';
@@ -50,7 +53,8 @@ export function refusalOfTarget(
 /** Names without a record are checked too, because nodes may have data under them. */
 function refusalOfVolume(view: View, caller: Caller, input: string, isRead: boolean): string | undefined {
   const name = view.get('volume', asId<VolumeId>(input))?.Spec.Name ?? input;
-  if (isRead ? seesVolume(view, caller, name) : hasStack(caller, stackOfVolume(view, name))) return undefined;
+  if (isRead ? seesVolume(view, caller, name) : hasStack(caller, stackOfVolume(view, name)))
+    return isRead ? undefined : missingGrant(caller, `volume ${name}`, directoryNeeds(name));
   // For another stack's name, the refusal is the same whether or not the volume exists.
   const named = stackOfName(view, input);
   return outsideOfStacks(

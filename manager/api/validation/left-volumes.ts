@@ -25,16 +25,16 @@ function leftVolumes(before: View, service: Service): string[] {
       next?.isLocal && !volumeNamed(before, next.name) && nodesWithData(before, next.name).length === 0;
     const present = next ? `; it is now ${isNew ? 'the empty ' : ''}volume ${next.name}` : '';
     const copy = `, or replace the data of ${next?.name} with \`shoal volume export --stop ${name} - | shoal volume import --force ${next?.name} -\``;
-    return `service ${service.Spec.Name}: ${Target} was volume ${name}, which keeps its data on node ${ownerName(before, volume)}${present}. To continue with that data, mount ${name} again${isLocal && next?.isLocal ? copy : ''}`;
+    return `service ${service.Spec.Name}: ${Target} was ${volume.Path ?? `volume ${name}`}, which keeps its data on node ${ownerName(before, volume)}${present}. To continue with that data, mount ${volume.Path ?? name} again${isLocal && next?.isLocal ? copy : ''}`;
   });
 }
 
 /** With the names that they have in the first slot. */
 function namedMounts({ ID, Spec }: Service): { name: string; isLocal: boolean; mount: Mount }[] {
-  const { TaskTemplate } = Spec;
-  return (TaskTemplate.ContainerSpec?.Mounts ?? []).flatMap((mount) => {
-    const ContainerSpec = { ...TaskTemplate.ContainerSpec, Mounts: [mount] };
-    const found = volumeMountsOf({ ...Spec, TaskTemplate: { ...TaskTemplate, ContainerSpec } }, ID);
-    return found.map(({ nameIn, isLocal }) => ({ name: nameIn(1), isLocal, mount }));
-  });
+  const { Mounts = [] } = Spec.TaskTemplate.ContainerSpec ?? {};
+  return volumeMountsOf(Spec, ID).map(({ nameIn, isLocal, target }) => ({
+    name: nameIn(1),
+    isLocal,
+    mount: Mounts.find(({ Target }) => Target === target)!,
+  }));
 }

@@ -1,9 +1,11 @@
 /** The warnings about mounts and backups that a change of services returns. Pure. */
+
 import type { MountWarning } from '../../../proto/api/volumes.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import type { Change } from '../../model/change.ts';
 import type { View } from '../../model/view.ts';
-import { backupLabel, mountWarnings } from '../../model/volumes/mount-warnings.ts';
+import { scheduleOfLabels } from '../../model/volumes/backup-policy.ts';
+import { backupLabel, mountWarnings, unsavedData } from '../../model/volumes/mount-warnings.ts';
 import { SpeculativeView } from '../../store/speculative-view.ts';
 import { leftVolumeWarnings } from './left-volumes.ts';
 
@@ -13,7 +15,9 @@ export function mountWarningsAfter(
   changes: readonly Change[],
   specs: readonly ServiceSpec[],
 ): string[] {
-  const mounting = specs.filter(({ TaskTemplate }) => TaskTemplate.ContainerSpec?.Mounts?.length);
+  const mounting = specs.filter(
+    ({ TaskTemplate, Labels }) => TaskTemplate.ContainerSpec?.Mounts?.length || scheduleOfLabels(Labels),
+  );
   const left = leftVolumeWarnings(view, changes);
   if (mounting.length === 0) return left;
   const after = new SpeculativeView(view);
@@ -21,7 +25,14 @@ export function mountWarningsAfter(
   if (!after.apply({ now: 0, changes }).ok) return [];
   return mounting
     .flatMap(({ Name }) => after.find('service', 'name', Name))
-    .flatMap((service) => [...mountWarnings(after, service), ...endedBackups(view, service)])
+    .flatMap((service) => [
+      ...mountWarnings(after, service),
+      ...unsavedData(after, service).map((one) => ({
+        ...one,
+        Message: `it has a backup schedule, but ${one.Message}`,
+      })),
+      ...endedBackups(view, service),
+    ])
     .map(({ Service, Message, Remedy }) => `service ${Service}: ${Message}. ${capitalized(Remedy)}`)
     .concat(left);
 }

@@ -1,7 +1,9 @@
 /** The grants that a caller needs for the named volumes of a service. */
+
 import type { Caller } from '../../../proto/objects/access.ts';
 import type { Service, ServiceSpec, VolumeCopy } from '../../../proto/objects/objects.ts';
 import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { withoutOldCopySuffix } from '../../../proto/volumes/copy-names.ts';
 import { volumeKey } from '../tables.ts';
 import type { View } from '../view.ts';
@@ -22,6 +24,11 @@ export function volumeNeeds(view: View, caller: Caller, spec: ServiceSpec): Need
       ? [['bind-mounts', `uses volume ${source}, which has a driver or its options`]]
       : [];
   });
+}
+
+/** The name decides, because the snapshots of a directory outlive its record. */
+export function directoryNeeds(name: string): Need[] {
+  return isDirectoryName(name) ? [['bind-mounts', 'is a directory of a host']] : [];
 }
 
 function sourcesOf(spec: ServiceSpec): string[] {
@@ -52,7 +59,8 @@ function copiesOf(view: View, names: Names): VolumeCopy[] {
 
 /** Nodes report a volume only after a task has created it, so the specs of services count too. */
 function hasDriver(view: View, names: Names): boolean {
-  if (copiesOf(view, names).some(({ IsExternal }) => IsExternal)) return true;
+  if (typeof names === 'string' && isDirectoryName(names)) return true;
+  if (copiesOf(view, names).some(({ IsExternal, Path }) => IsExternal || Path)) return true;
   const services =
     typeof names === 'string' ? usersOf(view, names).map(({ service }) => service) : view.list('service');
   return services.some(({ ID, Spec }) =>

@@ -17,13 +17,16 @@ import { canonicalServiceSpec, sameValue } from '../../../proto/objects/spec-nor
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { privilegesOf } from '../../../proto/options/privilege-grants.ts';
 import type { View } from '../view.ts';
+import { placedSpec } from '../volumes/directories.ts';
 
 type Difference = 'none' | 'placement' | 'container';
 
 /** Returns a test for tasks of `service` that compares each revision only once. */
 export function dirtyTest(view: View, service: Service): (task: Task) => boolean {
   const differenceOf = differenceTest(view, service.Spec);
-  const constraints = parseConstraints(service.Spec.TaskTemplate.Placement?.Constraints);
+  const constraints = parseConstraints(
+    placedSpec(view, service.ID, service.Spec).TaskTemplate.Placement?.Constraints,
+  );
   return (task) => {
     if (task.RevisionID === service.Private.RevisionID) return false;
     const difference = differenceOf(task);

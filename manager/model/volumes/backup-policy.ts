@@ -10,7 +10,7 @@ import type { RequestedCheck } from '../../../proto/objects/volume.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import type { BackupSchedule } from '../../../proto/options/backup-options.ts';
 import { optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
-import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
+import { isExcluded, isSlotPin, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Change } from '../change.ts';
 import { requireFeatureVersion } from '../feature-version.ts';
@@ -31,6 +31,11 @@ export function backupServiceOf(view: View, volume: Volume): Service | undefined
   const stack = volume.Spec.Labels[stackLabel];
   const hasSchedule = ({ Spec }: Service) => Number(scheduleOfLabels(Spec.Labels) !== undefined);
   return boundUsersOf(view, volume.Spec.Name)
+    .filter(({ service: { ID, Spec }, slot = 1 }) =>
+      volumeMountsOf(Spec, ID).some(
+        ({ nameIn, target }) => nameIn(slot) === volume.Spec.Name && !isExcluded(Spec, target),
+      ),
+    )
     .filter(
       ({ service: { Spec } }) =>
         hasBackupLabels(Spec.Labels) && (!stack || Spec.Labels[stackLabel] === stack),

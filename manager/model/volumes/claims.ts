@@ -11,6 +11,7 @@ import {
   volumeMountsOf,
   writableBinds,
 } from '../../../proto/options/volume-mounts.ts';
+import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { modeName, volumeKey } from '../tables.ts';
 import type { View } from '../view.ts';
 import { isExternal } from './copies.ts';
@@ -44,7 +45,9 @@ export function claimsOfSlot(
   const mounts = volumeMountsOf(spec, ServiceID);
   if (sticky === false || (sticky === undefined && mounts.length === 0)) return noNames;
   const pin = slotPinName(present.Name, Slot);
-  const isPinned = sticky === true && volumeNamed(view, pin) !== undefined;
+  const directories = mounts.filter((mount) => directoryOf(view, mount)).map(({ nameIn }) => nameIn(1));
+  // The record of a directory keeps all slots on its node, so they need no pins.
+  const isPinned = sticky === true && directories.length === 0 && volumeNamed(view, pin) !== undefined;
   const isClaimed = (mount: VolumeMount, name: string): boolean => {
     // With `sticky`, replicas that mount one name each keep a copy of their own, on their own node.
     if (sticky && mount.scope === 'service' && (isPinned || Slot > 1)) return false;
@@ -57,18 +60,27 @@ export function claimsOfSlot(
     const name = mount.nameIn(Slot);
     return isClaimed(mount, name) ? [name] : [];
   });
+  names.push(...directories);
   return [...new Set(isPinned || (sticky && names.length === 0) ? [...names, pin] : names)];
+}
+
+/** The record of a mount that shows a directory of the host. */
+export function directoryOf(view: View, { path, nameIn }: VolumeMount): Volume | undefined {
+  const volume = path === undefined ? undefined : volumeNamed(view, nameIn(1));
+  return volume?.Path === path ? volume : undefined;
 }
 
 /** False when the service's tasks have no claims, whatever is recorded. */
 export function mayClaim({ Labels, TaskTemplate }: ServiceSpec): boolean {
-  const hasVolume = TaskTemplate.ContainerSpec?.Mounts?.some(({ Type }) => Type === 'volume');
+  const hasVolume = TaskTemplate.ContainerSpec?.Mounts?.some(
+    ({ Type }) => Type === 'volume' || (Type === 'bind' && projectServiceLabel in Labels),
+  );
   return hasVolume || serviceOption(Labels, 'volume.sticky') === true;
 }
 
 /** Every name that a slot could claim, depending on labels, replicas and records. */
 export function possibleClaims({ ID, Spec }: Service, slot: number): string[] {
-  const mounts = volumeMountsOf(Spec, ID).filter(mayBeRecorded);
+  const mounts = volumeMountsOf(Spec, ID).filter((mount) => mayBeRecorded(mount) || mount.path);
   return [...mounts.map(({ nameIn }) => nameIn(slot)), slotPinName(Spec.Name, slot)];
 }
 

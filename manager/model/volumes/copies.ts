@@ -13,6 +13,11 @@ export function reportsVolumes(node: ClusterNode): boolean {
   return hasCapability(node.Description.Engine.Labels, 'volumes');
 }
 
+/** Whether the node reports copies of this kind of volume. Agents of 0.3.0 don't report directories of the host. */
+export function reportsCopiesOf(node: ClusterNode, { Path }: Pick<Volume, 'Path'>): boolean {
+  return hasCapability(node.Description.Engine.Labels, Path ? 'host-directories' : 'volumes');
+}
+
 /** A spec doesn't show that a volume was created by hand with a driver or an NFS server. Only nodes know. */
 export function isExternal(view: View, name: string): boolean {
   return view.find('node', 'volume', name).some((node) => copyOn(node, name)?.IsExternal);
@@ -54,7 +59,7 @@ export function evidenceOn(node: ClusterNode | undefined, volume: Volume): Volum
 /** `missing`: the owner no longer has the volume. `replaced`: it has another one of that name. */
 export function damageOf(view: View, volume: Volume): 'missing' | 'replaced' | undefined {
   const node = view.get('node', volume.NodeID);
-  if (!volume.Seen || !node || !reportsVolumes(node)) return undefined;
+  if (!volume.Seen || !node || !reportsCopiesOf(node, volume)) return undefined;
   const evidence = evidenceOn(node, volume);
   if (evidence === undefined) return 'missing';
   return volume.Seen === 'marker' && evidence !== 'marker' ? 'replaced' : undefined;

@@ -1,12 +1,28 @@
-/** Finds services whose mounts split data, tie all replicas to one node, or change the order of updates. Pure. */
+/**
+ * Finds services whose mounts split data, tie all replicas to one node, change the order of updates, or are left out
+ * of their backups. Pure.
+ */
+
 import type { MountWarning } from '../../../proto/api/volumes.ts';
-import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
+import type { Mount, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { backupSettingsOf } from '../../../proto/options/backup-options.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
-import { exclusiveVolume, volumeMountsOf, writableBinds } from '../../../proto/options/volume-mounts.ts';
+import {
+  exclusiveVolume,
+  hostPathOf,
+  isExcluded,
+  type VolumeMount,
+  volumeMountsOf,
+  writableBinds,
+} from '../../../proto/options/volume-mounts.ts';
+import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
-import { claimsOfSlot, isSingle, volumeNamed } from './claims.ts';
-import { isExternal, ownerName } from './copies.ts';
+import { backupServiceOf, scheduleOfLabels } from './backup-policy.ts';
+import { claimsOfSlot, directoryOf, isSingle, volumeNamed } from './claims.ts';
+import { isExternal, ownerName, reportsCopiesOf } from './copies.ts';
+import { unrecordedPaths, writtenPaths } from './directories.ts';
 
 export const backupLabel = /^shoal\.backup(\.|$)/;
 const placementLabel = /^shoal\.volume\.(sticky|overlap)$/;
@@ -117,4 +133,116 @@ function bindWarning(paths: readonly string[]): Warning {
     `it writes to ${paths.join(', ')} on its node, and a task that runs on another node doesn't find that data`,
     `use a named volume or the constraint node.hostname==NODE, or ${optOut} if all nodes share the path`,
   ];
+}
+
+/** A node has found its directories long before. */
+const recordingMs = 10_000;
+
+/**
+ * The data that a service's backup schedule does not save. Each message completes "it has a backup schedule, but …".
+ * With `now`, it includes the paths at which a running task's node has found no directory.
+ */
+export function unsavedData(view: View, service: Service, now?: number): MountWarning[] {
+  const { ID, Spec } = service;
+  if (!scheduleOfLabels(Spec.Labels)) return [];
+  const warning = ([Message, Remedy]: Warning) => ({ Service: Spec.Name, Message, Remedy });
+  if (!backupSettingsOf(view.cluster()?.Spec.Labels))
+    return [
+      warning([
+        'the cluster has no backup target',
+        'an admin sets one with shoal swarm update --backup-target TARGET --backup-secret SECRET',
+      ]),
+    ];
+  const places = (Spec.TaskTemplate.ContainerSpec.Mounts ?? []).filter(
+    (mount) => mount.Type === 'volume' || hostPathOf(mount),
+  );
+  const written = places.filter(
+    ({ ReadOnly, Target }) => (!ReadOnly || places.length === 1) && !isExcluded(Spec, Target),
+  );
+  if (places.length === 0)
+    return [
+      warning([
+        'it mounts no named volume',
+        'mount a named volume where it keeps its data, also at a VOLUME of its image',
+      ]),
+    ];
+  const unsaved = written.flatMap((mount): Warning[] => {
+    const named = volumeMountsOf(Spec, ID).find(({ target }) => target === mount.Target);
+    const [fault, remedy] = faultOf(view, service, mount, named, now) ?? [];
+    const silence = `add ${mount.Target} to the label shoal.backup.exclude if it needs no backup`;
+    return fault ? [[`${fault}, so it is not backed up`, `${remedy}, or ${silence}`]] : [];
+  });
+  // A dump is saved in place of all files, and needs only one recorded volume.
+  const isDumped = serviceOption(Spec.Labels, 'backup.dump') !== undefined && unsaved.length < written.length;
+  return isDumped ? [] : unsaved.map(warning);
+}
+
+const useVolume = 'mount a named volume in its place, which "shoal volume import NAME PATH" fills';
+const useDirectory = 'mount the directory around it';
+
+function faultOf(
+  view: View,
+  service: Service,
+  mount: Mount,
+  named: VolumeMount | undefined,
+  now?: number,
+): Warning | undefined {
+  const { ID, Spec } = service;
+  const path = hostPathOf(mount);
+  if (!named && !path) return [`the volume at ${mount.Target} has no name`, useVolume];
+  if (path && mount.VolumeOptions?.Subpath) return [`${path} is a single file`, useDirectory];
+  if (!named) return [`${path} is a bind mount that "shoal compose up" did not deploy`, useVolume];
+  if (named.path && !directoryOf(view, named)) return faultOfPath(view, service, named, now);
+  const name = named.nameIn(1);
+  if (!named.path && (!named.isLocal || isExternal(view, name)))
+    return [`volume ${name} has a driver or a network server`, 'back it up where its data is'];
+  const isGlobal = Spec.Mode.Global ?? Spec.Mode.GlobalJob;
+  if (isGlobal || !claimsOfSlot(view, { ServiceID: ID, Slot: 1 }, Spec).includes(name))
+    return [
+      `volume ${name} is not recorded on one node`,
+      'run one replica, or give each replica its own volume, without shoal.volume.sticky=false',
+    ];
+  const volume = volumeNamed(view, name);
+  if (volume && !backupServiceOf(view, volume))
+    return [`volume ${name} belongs to another stack`, 'give a service of that stack the schedule'];
+  const owner = view.get('node', volume?.NodeID);
+  if (!volume || !owner || reportsCopiesOf(owner, volume)) return undefined;
+  return [
+    `volume ${name} is on node ${nodeName(owner)}, which runs a stock engine or an older shoald`,
+    'install the current shoald there',
+  ];
+}
+
+/** Why a path of the host will get no record. */
+function faultOfPath(
+  view: View,
+  { ID, Spec }: Service,
+  mount: VolumeMount,
+  now?: number,
+): Warning | undefined {
+  const { path = '' } = mount;
+  if (!mount.isWritable) return [`${path} is only read`, 'give the service that writes to it the schedule'];
+  if (!writtenPaths(Spec, ID).includes(mount)) return [`${path} is not tied to one node`, useVolume];
+  if (featureVersionOf(view) < 3)
+    return [
+      `${path} is a directory of the host, and a manager runs a release before 0.4.0`,
+      'upgrade all managers',
+    ];
+  const constraints = parseConstraints(Spec.TaskTemplate.Placement?.Constraints);
+  const node = view.list('node').find((one) => matchesConstraints(constraints, one));
+  if (node && !reportsCopiesOf(node, { Path: path }))
+    return [
+      `${path} is on node ${nodeName(node)}, which runs a stock engine or a shoald before 0.4.0`,
+      'install the current shoald there',
+    ];
+  const isRefused = view
+    .find('task', 'service', ID)
+    .filter(({ Private: { RunningSince } }) => now && RunningSince && RunningSince + recordingMs < now)
+    .some((task) => unrecordedPaths(view, task).some((one) => one.path === path));
+  return isRefused
+    ? [
+        `${path} is a single file, or shoald runs in a container and can't see it`,
+        `${useDirectory}, run shoald on the host`,
+      ]
+    : undefined;
 }

@@ -7,7 +7,7 @@ import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import type { SourceVolume } from '../../../proto/volumes/transfer-requests.ts';
 import type { Change } from '../change.ts';
 import type { View } from '../view.ts';
-import { copyOn, damageOf, mayHoldData, ownerName, reportsVolumes } from './copies.ts';
+import { copyOn, damageOf, mayHoldData, ownerName, reportsCopiesOf, reportsVolumes } from './copies.ts';
 import { volumesPlacedWith } from './users.ts';
 import { damaged, ownerRemoved } from './wait-reasons.ts';
 
@@ -63,12 +63,23 @@ export function refusalOfHost(node: ClusterNode): string | undefined {
   return node.Status.State === 'down' ? `node ${nodeName(node)} is down` : undefined;
 }
 
+/** Why a node can't handle the volume, if that is a directory of the host; undefined when it can. */
+export function refusalOfDirectories(node: ClusterNode, volume: Pick<Volume, 'Path'>): string | undefined {
+  if (!volume.Path || reportsCopiesOf(node, volume)) return undefined;
+  return `node ${nodeName(node)} can't handle the directory ${volume.Path}: upgrade it to Shoal 0.4.0 or newer`;
+}
+
+/** Where data stays after it was replaced; completes "is kept …". */
+export function keptAs({ Path }: Pick<Volume, 'Path'>): string {
+  return Path ? `as ${Path}.old-DATE-TIME until you delete it` : 'as an old copy for a week';
+}
+
 /** Why the volume's data can't be read on its owner; undefined when it can. */
 export function refusalOfSource(view: View, volume: Volume): string | undefined {
   const { Name } = volume.Spec;
   const owner = view.get('node', volume.NodeID);
   if (!owner) return ownerRemoved(view, volume);
-  const refusal = refusalOfHost(owner);
+  const refusal = refusalOfHost(owner) ?? refusalOfDirectories(owner, volume);
   if (refusal) return `volume ${Name} can't be read, because ${refusal}`;
   const damage = damageOf(view, volume);
   if (damage) return damaged(view, volume, damage);
@@ -84,6 +95,10 @@ export function refusalOfOverwrite(
 ): string | undefined {
   const [name, node] = [volume.Spec.Name, nodeName(target)];
   const copy = copyOn(target, name);
+  const refusal = refusalOfDirectories(target, volume);
+  if (refusal) return refusal;
+  // The node looks at the directory itself. The engine's volume only leads there.
+  if (copy?.IsExternal && volume.Path) return undefined;
   if (copy?.IsExternal)
     return `volume ${name} on node ${node} has a driver or a network server. Remove it there with "docker volume rm ${name}", or choose another node`;
   if (!mayHoldData(copy)) return undefined;
@@ -93,14 +108,16 @@ export function refusalOfOverwrite(
   if (isForced) return undefined;
   if (generation !== undefined && generation < volume.Generation) {
     if (generation >= (volume.AssignedGeneration ?? 0)) return undefined;
-    return `node ${node} has the copy of volume ${name} from before "shoal volume assign", which may have data that the present one lacks. Compare them with "shoal volume inspect --pretty ${name}". With --force, that copy is kept as an old copy for a week`;
+    return `node ${node} has the copy of volume ${name} from before "shoal volume assign", which may have data that the present one lacks. Compare them with "shoal volume inspect --pretty ${name}". With --force, that copy is kept ${keptAs(volume)}`;
   }
-  return `node ${node} has other data in a volume named ${name}. Check it with "shoal volume inspect --pretty ${name}". With --force, that data is kept as an old copy for a week`;
+  return `node ${node} has other data in a volume named ${name}. Check it with "shoal volume inspect --pretty ${name}". With --force, that data is kept ${keptAs(volume)}`;
 }
 
 /** The record after its new data was activated on its owner. The data on `source` is to become an old copy. */
 export function afterActivation({ FormerOwners, ...volume }: Volume, source: NodeId): Volume {
   const { Generation, NodeID } = volume;
+  // A directory stays as it is: other programs may use it, or the nodes may share it.
+  if (volume.Path) return { ...volume, Seen: 'marker' };
   const earlier = FormerOwners?.Generation === Generation - 1 ? FormerOwners.NodeIDs : [];
   const NodeIDs = [...new Set([...earlier, source])].filter((id) => id !== NodeID);
   return { ...volume, Seen: 'marker', ...(NodeIDs.length > 0 && { FormerOwners: { Generation, NodeIDs } }) };

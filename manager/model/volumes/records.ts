@@ -21,11 +21,13 @@ export function newVolume(
   id: VolumeId,
   Name: string,
   stack: string | undefined,
-  node: { ID: NodeId; Description: { Hostname: string } },
+  node: { ID: NodeId; Description: { Hostname: string } } & Pick<ClusterNode, 'Volumes'>,
 ): Volume {
+  const Path = node.Volumes?.find((copy) => copy.Name === Name)?.Path;
   return {
     ...newMeta(id),
     Spec: { Name, Labels: stack ? { [stackLabel]: stack } : {} },
+    ...(Path && { Path }),
     NodeID: node.ID,
     Hostname: node.Description.Hostname || node.ID,
     Generation: 1,
@@ -62,7 +64,7 @@ export function seriesOf({ ID, AssignedGeneration = 0 }: Volume): string {
 export function unrecordedOnlyOn(view: View, node: ClusterNode): string[] {
   if (!canStore(view, 'volume')) return [];
   return (node.Volumes ?? [])
-    .filter((copy) => mayHoldData(copy) && !copy.IsExternal)
+    .filter((copy) => mayHoldData(copy) && !copy.IsExternal && !copy.Path)
     .map(({ Name }) => Name)
     .filter(
       (name) =>

@@ -7,6 +7,7 @@ import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Task } from '../../../proto/objects/objects.ts';
 import { type DrainOrder, serviceOption } from '../../../proto/options/service-options.ts';
 import { modeName } from '../../model/tables.ts';
+import { placedSpec } from '../../model/volumes/directories.ts';
 import { mustStopFirst, toleratedUntil } from './partition-policy.ts';
 import { constraintProblem, nodeProblem, type ServiceContext, specOf } from './service-context.ts';
 import { isAssigned, isServing } from './slot.ts';
@@ -70,7 +71,7 @@ export function lossReason(context: ServiceContext, task: Task): string | undefi
   const problem = nodeProblem(node, task.NodeID) ?? task.Private.Eviction?.Reason;
   if (problem !== undefined || node === undefined) return problem;
   if (!constraintProblem(node, context.service.Spec)) return undefined;
-  return constraintProblem(node, specOf(context, task));
+  return constraintProblem(node, placedSpec(context.view, task.ServiceID, specOf(context, task)));
 }
 
 /** Whether a task is lost: its node is down, or its engine counts as lost. */

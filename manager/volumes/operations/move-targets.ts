@@ -1,9 +1,11 @@
 /** Decides to which nodes volumes can be moved, by the scheduler's filters for the services that follow them. Pure. */
+
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ClusterNode, Service, Task, Volume } from '../../../proto/objects/objects.ts';
 import { hasCapability } from '../../../proto/options/agent-capabilities.ts';
 import type { View } from '../../model/view.ts';
+import { placedSpec, refusalOfNewDirectories } from '../../model/volumes/directories.ts';
 import { hasData, refusalOfHost, refusalOfOverwrite } from '../../model/volumes/operations.ts';
 import { boundUsersOf, liveTasksOf } from '../../model/volumes/users.ts';
 import type { NodeFilter } from '../../scheduler/filter-types.ts';
@@ -31,7 +33,10 @@ export function moveTargets(view: View, volumes: readonly Volume[], isForced: bo
     .sort((a, b) => load(a) - load(b))
     .map((entry) => ({
       node: entry.node,
-      refusal: refusalOfEntry(entry, filters) ?? refusalOfData(entry.node),
+      refusal:
+        refusalOfEntry(entry, filters) ??
+        refusalOfData(entry.node) ??
+        refusalOfNewDirectories(view, volumes, entry.id),
     }));
 }
 
@@ -86,7 +91,7 @@ function filtersOf(view: View, table: NodeTable, volumes: readonly Volume[]): Se
   return [...services].map((service) => {
     // Filters read nothing else of the task, and a service may have none at present.
     const task = { ServiceID: service.ID } as Task;
-    return [service, filtersFor({ view, table, task, spec: service.Spec })];
+    return [service, filtersFor({ view, table, task, spec: placedSpec(view, service.ID, service.Spec) })];
   });
 }
 

@@ -10,6 +10,7 @@ import { isShoalError, messageOf, ShoalError } from '../../../proto/runtime/erro
 import { stagingName } from '../../../proto/volumes/copy-names.ts';
 import type { ReplaceOperation, ReplaceStep } from '../../../proto/volumes/operations.ts';
 import type { StagingNeeds } from '../../../proto/volumes/transfer-requests.ts';
+import { refusalOfNewDirectories } from '../../model/volumes/directories.ts';
 import { afterActivation, hasData, refusalOfOverwrite } from '../../model/volumes/operations.ts';
 import { nextGeneration } from '../../model/volumes/records.ts';
 import { liveTasksOf, tasksUsing } from '../../model/volumes/users.ts';
@@ -84,9 +85,11 @@ function check(run: Run, source: DataSource): void {
     if (refusal) throw new ShoalError('failed-precondition', refusal);
   }
   source.check?.();
-  const refusal = withData(run)
-    .map((volume) => refusalOfNewOwner(run.view, volume, run.operation.Target))
-    .find(Boolean);
+  const refusal =
+    refusalOfNewDirectories(run.view, withData(run), run.operation.Target) ??
+    withData(run)
+      .map((volume) => refusalOfNewOwner(run.view, volume, run.operation.Target))
+      .find(Boolean);
   if (refusal) throw new ShoalError('failed-precondition', refusal);
 }
 
@@ -101,6 +104,7 @@ async function prepare(run: Run, source: DataSource): Promise<void> {
       staging: stagingName(run.id, volume.ID),
       labels: volume.Spec.Labels,
       ...needs,
+      directory: volume.Path ? { path: volume.Path, isForced: run.operation.Force === true } : undefined,
       freeBytes,
     });
   }

@@ -1,4 +1,6 @@
 /** Decides on which nodes a service can use an absolute bind mount, and whether the directory is created. */
+import { optionLabel } from '../../options/service-options.ts';
+import { directoryName } from '../../syntax/host-directory.ts';
 import { runsAnywhere } from './project.ts';
 import { isOutside, normalized, type Source } from './sources.ts';
 import {
@@ -17,6 +19,7 @@ import {
   mayCreate,
   problemsOf,
   quoted,
+  recordOf,
   refuse,
   type Survey,
   serviceOf,
@@ -59,7 +62,9 @@ export function decideAbsolute(survey: Survey, source: Source): Decision | undef
     isWritten: writers.length > 0,
     isDeployed: !!same,
   };
+  requireRecordedNode(search);
   const { hosts, isMissing } = findHosts(search);
+  if (hosts) requireRecordedNode(search, hosts);
   if (isMissing && !mayCreate(source))
     refuse(`exists on no node that can run ${services.join(', ')}. Create it on one of them`);
   // A changed option would restart the tasks.
@@ -69,7 +74,35 @@ export function decideAbsolute(survey: Survey, source: Source): Decision | undef
   const note = hosts
     ? `is ${isMissing ? 'created ' : ''}on ${hostNames(hosts)}`
     : `is on no node yet${creates ? ', and is created' : ''}`;
-  return { choice, note, tie: search.isWritten || needsNode(search, hosts, creates) ? tie : undefined };
+  const isFile = hosts?.some(({ report }) => report.Paths[path]?.Kind === 'file');
+  const isSaved = (key: string) => serviceOf(survey, key).deploy?.labels?.[optionLabel('backup')];
+  const unsaved =
+    isFile && servicesOf(writers).some(isSaved) ? '. It is a single file, so it is not backed up' : '';
+  return {
+    choice,
+    note: note + unsaved,
+    tie: search.isWritten || needsNode(search, hosts, creates) ? tie : undefined,
+  };
+}
+
+function directoryRecord({ survey, path }: Search) {
+  return recordOf(survey, directoryName(survey.stackName, path));
+}
+
+/** The tasks would wait for the node that the record of the directory names. */
+function requireRecordedNode(
+  search: Search,
+  hosts: readonly Host[] = allowedHosts(search.survey, search.services),
+): void {
+  const record = directoryRecord(search);
+  if (!record || hosts.length === 0 || hosts.some(({ id }) => id === record.NodeID)) return;
+  const { Name, Node, State } = record;
+  const node = hosts.length === 1 ? hosts[0]!.name : 'NODE';
+  const bring =
+    State === 'ready' ? `volume move ${Name} ${node}` : `volume restore ${Name} --node ${node} --force`;
+  refuse(
+    `had its data on node ${Node}, but is needed on ${hostNames(hosts)}. If you have copied it there, confirm that with \`shoal volume assign ${Name} ${node}\`. Otherwise bring it there with \`shoal ${bring}\``,
+  );
 }
 
 /** Whether a path that is only read is lacking on some of the nodes that its services could run on. */
@@ -134,10 +167,11 @@ function findHosts(search: Search): Found {
 }
 
 /** The id of the node on which the services have used the path, or another one of their host. */
-function earlierNode({ survey, services, isDeployed }: Search): string | undefined {
+function earlierNode(search: Search): string | undefined {
+  const { survey, services, isDeployed } = search;
   const pinned = services.map((key) => slotPinsOf(survey, key)[0]?.NodeID);
   const deployed = services.map((key) => (isDeployed ? deployedNode(survey, key) : undefined));
-  return [...pinned, ...deployed].find(Boolean);
+  return [directoryRecord(search)?.NodeID, ...pinned, ...deployed].find(Boolean);
 }
 
 /** Refuses to create the directory while the data that belongs into it seems to be elsewhere. */
@@ -162,7 +196,8 @@ function requireNoOtherData(search: Search, host: Host | undefined): void {
     refuse(
       `does not exist, and the deployed service has its data in ${former.Source}. Copy that data to this path on ${node}, ${empty}`,
     );
-  if (host && services.some((key) => slotPinsOf(survey, key).length > 0 && !deployedSpec(survey, key)))
+  const hadData = (key: string) => directoryRecord(search) || slotPinsOf(survey, key).length > 0;
+  if (host && services.some((key) => hadData(key) && !deployedSpec(survey, key)))
     refuse(
       `is missing on ${node}, where ${services.join(', ')} had data before. Bring the data to this path, ${empty}`,
     );

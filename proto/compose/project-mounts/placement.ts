@@ -1,9 +1,10 @@
 /** Decides which services are tied to which node, so that all of them find the data that they share. */
 
 import { hasCapability } from '../../options/agent-capabilities.ts';
+import { directoryName, isDirectoryName } from '../../syntax/host-directory.ts';
 import { anonymousVolumePrefix, hashOf } from '../project/project.ts';
 import { replicasOf, runsAnywhere } from './project.ts';
-import { type Use, usesOf } from './sources.ts';
+import { nameFor, type Use, usesOf } from './sources.ts';
 import {
   allowedHosts,
   deployedMountsOf,
@@ -13,6 +14,7 @@ import {
   hostNames,
   hostsWithVolume,
   isEngineBefore,
+  pinConstraint,
   problemsOf,
   quoted,
   recordOf,
@@ -41,6 +43,36 @@ export interface Pin {
 
 /** Older engines ignore a mount's `CreateMountpoint`. */
 const firstEngineThatCreates = 23;
+
+/**
+ * The survey as the records of directories have it. After a move, the former node still has the directory, and the
+ * deployed services still have the constraint for that node.
+ */
+export function afterMoves(survey: Survey): Survey {
+  const records = survey.records.filter(({ Name }) => isDirectoryName(Name));
+  const hosts = survey.hosts.map((host) => {
+    const { Volumes, VolumePaths, Paths } = host.report;
+    const left = records.filter(({ NodeID }) => NodeID !== host.id).map(({ Name }) => Name);
+    const missing = left
+      .flatMap((name) => VolumePaths[name] ?? [])
+      .map((path) => [path, { Kind: 'missing' }]);
+    const report = {
+      ...host.report,
+      Volumes: Volumes.filter(({ Name }) => !left.includes(Name)),
+      Paths: { ...Paths, ...Object.fromEntries(missing) },
+    };
+    return { ...host, report };
+  });
+  const deployed = survey.deployed.map((spec) => {
+    const record = records.find(({ Users }) => Users.some(({ Service }) => Service === spec.Name));
+    const { Placement } = spec.TaskTemplate;
+    const Constraints = [...(Placement?.Constraints ?? []), pinConstraint(record?.NodeID ?? '')];
+    return record
+      ? { ...spec, TaskTemplate: { ...spec.TaskTemplate, Placement: { ...Placement, Constraints } } }
+      : spec;
+  });
+  return { ...survey, hosts, deployed };
+}
 
 function isMounted(survey: Survey, name: string): boolean {
   return deployedMountsOf(survey, name).length > 0;
@@ -154,7 +186,16 @@ export function pinOf(survey: Survey, group: Group): Pin | undefined {
     refuse(
       `the Docker Engine of node ${host.name} is too old to create directories for tasks. Run \`mkdir -p ${missing.join(' ')}\` there`,
     );
-  const stale = slots.filter(({ NodeID }) => NodeID !== host.id);
+  // Pins follow the record of a directory.
+  const isRecorded = ties.some(({ what }) =>
+    survey.records.some(
+      ({ Name, NodeID }) =>
+        NodeID === host.id &&
+        (Name === directoryName(survey.stackName, what) ||
+          Name.startsWith(`${nameFor(survey.stackName, what)}.at-`)),
+    ),
+  );
+  const stale = isRecorded ? [] : slots.filter(({ NodeID }) => NodeID !== host.id);
   const commands = stale.map(({ Name }) => `shoal volume assign ${Name} ${host.name}`);
   if (stale.length > 0)
     refuse(

@@ -8,7 +8,14 @@ import { maxHostPaths } from '../../volumes/host-paths.ts';
 import { type Project, serviceName } from '../project/project.ts';
 import { decideAbsolute, pathOnNodes } from './absolute-paths.ts';
 import { implicitVolumes, ofFormerPaths, ofOtherProjects, requireOwnVolume } from './other-data.ts';
-import { groupsOf, pinOf, requireKnownVolume, requireNoAnonymousData, volumeTie } from './placement.ts';
+import {
+  afterMoves,
+  groupsOf,
+  pinOf,
+  requireKnownVolume,
+  requireNoAnonymousData,
+  volumeTie,
+} from './placement.ts';
 import { decideRelative, type Parent, possiblePaths } from './relative-paths.ts';
 import { withMounts, withPins } from './rewrite.ts';
 import { below, localVolumesOf, nameFor, type Source } from './sources.ts';
@@ -65,7 +72,8 @@ const maxSentBytes = 2_560 * 1024;
 
 type Attempt = <T>(subject: string, decide: () => T) => T | undefined;
 
-export function decideMounts(survey: Survey): ResolvedMounts {
+export function decideMounts(reported: Survey): ResolvedMounts {
+  const survey = afterMoves(reported);
   const refusals: string[] = [];
   const attempt: Attempt = (subject, decide) => {
     try {

@@ -2,6 +2,7 @@
 
 import { isLocalVolume } from '../../options/volume-mounts.ts';
 import { groupBy } from '../../runtime/grouping.ts';
+import { isOfSystem } from '../../syntax/host-directory.ts';
 import type { Project, ProjectMount } from '../project/project.ts';
 import { hashOf } from '../project/project.ts';
 import { unescaped } from './project.ts';
@@ -32,20 +33,8 @@ export interface SourceOptions {
   readonly unresolved?: Project | undefined;
 }
 
-/** Each host has its own, and a task means that of its node. */
-const systemPaths = [
-  /^\/(etc|home|mnt|media|tmp|usr|var|var\/log|(var\/)?run)?$/,
-  /^\/(dev|proc|sys|boot|bin|sbin|lib|lib64|usr\/(bin|sbin|lib|lib64|include|share\/(zoneinfo|ca-certificates)))(\/|$)/,
-  /^\/usr\/src$|^\/etc\/ssl\/certs(\/ca-certificates\.crt)?$|^\/tmp\/\.X11-unix(\/|$)/,
-  /^\/etc\/(localtime|timezone|hostname|hosts|resolv\.conf|machine-id|os-release|passwd|group)$/,
-  /^\/(var\/)?run\/(containerd|dbus|docker|log|shoal|systemd|udev|user|utmp)(\/|$)/,
-  /^\/var\/lib\/(containerd|docker(\/containers|\/volumes)?)$/,
-  /^\/var\/log\/(journal|syslog|messages|auth\.log|kern\.log)$/,
-  /\.sock(et)?$/,
-];
-
 export function isSystemPath({ path, form }: Source): boolean {
-  return form !== 'relative' && systemPaths.some((pattern) => pattern.test(path));
+  return form !== 'relative' && isOfSystem(path);
 }
 
 /** Without `.`, `..` and a final slash. A path of Windows gets slashes. */

@@ -2,6 +2,7 @@
  * A project as `docker compose config --format json` prints it: merged, with variables substituted, paths made absolute
  * and everything in its long form. The types name the keys that the translation reads. The compiler checks all others.
  */
+import { hashOf, projectServiceLabel } from '../../syntax/host-directory.ts';
 
 export type Section = Readonly<Record<string, unknown>>;
 
@@ -119,8 +120,7 @@ export interface DeviceRequest extends Section {
   readonly count?: number;
 }
 
-/** The label of a service with its name in the project. */
-export const projectServiceLabel = 'com.docker.compose.service';
+export { hashOf, projectServiceLabel };
 
 /** Compose doubles every `$` in its output, also in keys. */
 export function withoutEscapes<T>(value: T): T {
@@ -141,13 +141,6 @@ export function clusterName(name: string, longest = longestName): string {
   if (valid.length <= longest && valid !== '') return valid;
   const hash = hashOf(name);
   return valid.slice(0, Math.max(0, longest - hash.length)) + hash;
-}
-
-/** FNV-1a. Stored names contain it, so it must not change. */
-export function hashOf(text: string): string {
-  let hash = 0x811c9dc5;
-  for (const byte of new TextEncoder().encode(text)) hash = Math.imul(hash ^ byte, 0x01000193);
-  return (hash >>> 0).toString(16).padStart(8, '0');
 }
 
 /** The key of a service in the stack, whose name in the cluster is `STACK_KEY`. */

@@ -26,6 +26,7 @@ export function declaredVolumes(project: Project, names: readonly string[]): str
 interface UsedVolume {
   readonly Name: string;
   readonly Stack: string;
+  readonly Path?: string;
   readonly Users: readonly { readonly ServiceID: string }[];
 }
 
@@ -71,7 +72,9 @@ export function volumesToRemove<Volume extends UsedVolume>(
     else if (isOwn) notes.push(`Volume ${Name} is kept, because another service mounts it.`);
     else if (!isUsed && Stack === project.name && names.length === 0)
       notes.push(
-        `Volume ${Name} is kept, because the project does not declare it. To remove it, run: shoal volume rm ${Name}`,
+        volume.Path
+          ? `The directory ${volume.Path} is kept, as Compose keeps it.`
+          : `Volume ${Name} is kept, because the project does not declare it. To remove it, run: shoal volume rm ${Name}`,
       );
   }
   return { volumes, notes };

@@ -1,12 +1,14 @@
 /** Bind mounts of Compose projects on real engines. The hosts share their files, except for one directory of each. */
+
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import fs from 'node:fs';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
+import type { MovePlan } from '../../../proto/api/volumes.ts';
 import { composeProgram as compose } from '../../cli/compose/plugin.ts';
 import { shoalCompose } from '../../cli/compose/project-folder.ts';
-import { formCluster, nodesSeenBy } from '../cluster.ts';
+import { clientOf, formCluster, nodesSeenBy } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, repositoryRoot, waitFor } from '../lab.ts';
 import { idle, nodeNamed, runInContainer, waitForRunning } from '../requests.ts';
 
@@ -225,6 +227,61 @@ describe('lab: mounts of Compose projects', () => {
     await down('left');
     await up(write(`${own}/elsewhere/left`));
     await check();
+  });
+
+  it('backs up, restores and moves directories that are used in place, which a drain leaves', async () => {
+    const shoal = async (...words: string[]) => Object.values(await h1.shoal(...words)).join('');
+    fs.mkdirSync(`${shared}/backups`, { recursive: true });
+    await h1.shoalWithInput('RESTIC_PASSWORD=secret', 'secret', 'create', 'backup', '-');
+    await shoal('swarm', 'update', '--backup-target', `${shared}/backups`, '--backup-secret', 'backup');
+    const [data, state] = [`${own}/kept/data`, `${own}/state`];
+    await h2.exec('sh', '-c', `mkdir -p ${data} ${state}; echo one | tee ${data}/file > ${state}/file`);
+    const more = {
+      restart: 'always',
+      stop_grace_period: '0s',
+      deploy: { labels: { 'shoal.backup': '@yearly' } },
+    };
+    const directory = project(`${own}/kept`, { app: service(['./data:/data', `${state}:/state`], more) });
+    assert.doesNotMatch(await up(directory), /not backed up/);
+    const [relative = '', absolute = ''] = await waitFor('both records', 20_000, async () => {
+      const rows = (await shoal('volume', 'ls', '--filter', 'stack=kept')).split('\n');
+      const names = [data, state].map(
+        (path) => new RegExp(`^(\\S+) +h2 .* ${path}$`, 'm').exec(rows.join('\n'))?.[1],
+      );
+      return names.every(Boolean) && names;
+    });
+    const read = () => inTasks('kept_app', 'cat /data/file /state/file');
+    assert.match(await shoal('volume', 'backup', relative), /is saved.*paused.*is saved/s);
+    await inTask('kept_app', 'echo two | tee /data/file /state/file');
+    await assert.rejects(
+      shoal('volume', 'restore', '--force', relative),
+      new RegExp(`Add --with ${absolute}`),
+    );
+    await shoal('volume', 'restore', '--force', relative, '--with', absolute);
+    assert.deepEqual(await read(), ['h2 one\none']);
+    assert.equal(
+      (await h2.exec('sh', '-c', `cat ${data}.old-*/file ${state}.old-*/file`)).stdout,
+      'two\ntwo\n',
+    );
+
+    await shoal('volume', 'move', relative, 'h1', '--with', absolute);
+    assert.deepEqual(await read(), ['h1 one\none']);
+    await inTask('kept_app', 'echo three | tee /data/file /state/file');
+    assert.match(await up(directory), /app: stays on node h1/);
+    assert.match((await shoalIn(directory, 'down', '--volumes', '--yes')).stderr, /The directory .* is kept/);
+    const { Stays } = await clientOf(h1).post<MovePlan>('/swarm/volumes/slot:kept_app.1/move/plan', {});
+    assert.match(Stays?.Reason ?? '', /may need it again beside directories/);
+    await up(directory);
+    assert.deepEqual(await read(), ['h1 three\nthree']);
+
+    await h2.exec('sh', '-c', `mount -t tmpfs disk ${state}`);
+    await assert.rejects(
+      shoal('volume', 'move', relative, 'h2', '--with', absolute),
+      /state is a mount point/,
+    );
+    await down('kept');
+    await shoal('volume', 'rm', relative, absolute);
+    assert.equal((await h1.exec('cat', `${data}/file`, `${state}/file`)).stdout, 'three\nthree\n');
   });
 
   it('runs a service where its absolute path is, or creates the path, and waits for that node', async () => {

@@ -10,7 +10,7 @@ import type { Change } from '../../../model/change.ts';
 import type { View } from '../../../model/view.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { nodesWithData } from '../../../model/volumes/copies.ts';
-import { refusalOfHost, refusalOfOverwrite } from '../../../model/volumes/operations.ts';
+import { keptAs, refusalOfHost, refusalOfOverwrite } from '../../../model/volumes/operations.ts';
 import { newVolume } from '../../../model/volumes/records.ts';
 import { liveTasksOf, usersOf } from '../../../model/volumes/users.ts';
 import { checkNewName } from './assignment.ts';
@@ -55,7 +55,7 @@ export function importChange(
   else checkUnrecorded(view, name, holders, node);
   if (!isForced && (holders.length > 0 || (recorded && !recorded.IsReserved)))
     refuse(
-      `volume ${name} exists. Add --force to replace its data: its tasks are stopped for that, and the former data is kept for a week`,
+      `volume ${name} exists. Add --force to replace its data: its tasks are stopped for that, and the former data is kept ${recorded?.Path ? keptAs(recorded) : 'for a week'}`,
     );
   const target =
     node ??

@@ -8,6 +8,7 @@ import { matchesConstraints, parseConstraints } from '../../../../proto/options/
 import { serviceOption } from '../../../../proto/options/service-options.ts';
 import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { isDirectoryName } from '../../../../proto/syntax/host-directory.ts';
 import { stackOfVolume } from '../../../model/access/ownership.ts';
 import type { Change } from '../../../model/change.ts';
 import type { View } from '../../../model/view.ts';
@@ -21,6 +22,7 @@ import {
   ownerName,
   reportsVolumes,
 } from '../../../model/volumes/copies.ts';
+import { directoryOfPin, placedSpec, reasonToStay } from '../../../model/volumes/directories.ts';
 import { withOutcome } from '../../../model/volumes/operations.ts';
 import { presentUsersOf } from '../../../model/volumes/present-users.ts';
 import { newVolume, nextGeneration } from '../../../model/volumes/records.ts';
@@ -45,10 +47,12 @@ export function assignmentChanges(view: View, assignment: Assignment): Change[] 
   const { name, node, newId, now } = assignment;
   const volume = volumeNamed(view, name);
   checkUsers(view, name);
-  if (!volume) checkNewName(view, name);
+  requireOwnPin(view, name);
+  if (!volume) checkNewName(view, name, node);
   // No operation can end without the volume's node.
   else if (view.get('node', volume.NodeID)) requireNoOperation(volume);
-  if (!isSlotPin(name) && reportsVolumes(node)) checkCopy(view, assignment);
+  // The node of a directory is asked for it afterwards.
+  if (!isSlotPin(name) && !volume?.Path && reportsVolumes(node)) checkCopy(view, assignment);
   if (!volume)
     return [
       { op: 'create', kind: 'volume', object: newVolume(newId, name, stackOfVolume(view, name), node) },
@@ -75,8 +79,24 @@ function checkUsers(view: View, name: string): void {
   );
 }
 
-/** Throws unless a record may be created for the name. */
-export function checkNewName(view: View, name: string): void {
+/** Throws for a pin that only follows a directory. */
+export function requireOwnPin(view: View, name: string): void {
+  const directory = directoryOfPin(view, name);
+  if (!directory) return;
+  const other = directory.Spec.Name;
+  throw new ShoalError(
+    'failed-precondition',
+    `${name} follows the directory ${directory.Path} on node ${ownerName(view, directory)}. Move that with \`shoal volume move ${other} NODE\`, or use what another node has there with \`shoal volume assign ${other} NODE\``,
+  );
+}
+
+/** Throws unless a record may be created for the name. `holder`: the node whose copy becomes the data. */
+export function checkNewName(view: View, name: string, holder?: ClusterNode): void {
+  if (isDirectoryName(name) && !copyOn(holder, name)?.Path)
+    throw new ShoalError(
+      'failed-precondition',
+      `${name} is the name of a directory of a host, and the cluster has no record of it. Directories are recorded when \`shoal compose up\` has started a service that writes to them. To get at its snapshots, restore them with --as NAME (docs/directories.md)`,
+    );
   if (isSlotPin(name) ? boundUsersOf(view, name).length > 0 : validName.test(name)) return;
   if (isSlotPin(name)) throw new ShoalError('not-found', `volume ${name} not found`);
   throw new ShoalError(
@@ -133,6 +153,7 @@ export function assignmentResponse(
     GivenUp: copiesOf(view, name).filter(({ NodeID, Status }) => NodeID !== node.ID && Status === lost),
     Warnings: [
       ...nodeWarnings(assignment),
+      ...(changes.length > 0 ? pinWarnings(view, assignment) : []),
       ...constraintWarnings(after, assignment),
       ...namesPlacedWith(after, name)
         .slice(1)
@@ -155,13 +176,22 @@ function nodeWarnings({ name, node, isEmpty }: Assignment): string[] {
   ];
 }
 
+function pinWarnings(view: View, { name }: Assignment): string[] {
+  const pin = isSlotPin(name) ? volumeNamed(view, name) : undefined;
+  const reason = pin && reasonToStay(view, [pin]);
+  return reason ? [`${name} has left node ${ownerName(view, pin)}, although ${reason}`] : [];
+}
+
 function constraintWarnings(view: View, { name, node }: Assignment): string[] {
   const bound = new Set(boundUsersOf(view, name).map(({ service }) => service.ID));
   return presentUsersOf(view, name)
     .filter(({ service }) => bound.has(service.ID))
     .filter(
       ({ service }) =>
-        !matchesConstraints(parseConstraints(service.Spec.TaskTemplate.Placement?.Constraints), node),
+        !matchesConstraints(
+          parseConstraints(placedSpec(view, service.ID, service.Spec).TaskTemplate.Placement?.Constraints),
+          node,
+        ),
     )
     .map(({ service, slot }) => userName({ Service: service.Spec.Name, ...(slot && { Slot: slot }) }))
     .map(

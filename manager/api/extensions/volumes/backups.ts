@@ -43,7 +43,14 @@ import {
   restoreChanges,
   snapshotOfRun,
 } from './restore-plan.ts';
-import { lookupVolume, requireNoOperation, visibleStore, volumeNameOf } from './volume-lookup.ts';
+import {
+  isNames,
+  lookupVolume,
+  requireNamedDirectories,
+  requireNoOperation,
+  visibleStore,
+  volumeNameOf,
+} from './volume-lookup.ts';
 
 export function volumeBackupRoutes(host: ApiHost): Router {
   const routes = Router();
@@ -134,6 +141,9 @@ async function prepareRestore(host: ApiHost, request: Request, wanted: Required<
     saved.set(name, await snapshotsOf(host, request, name, target));
     restored.push({ from: name, to: name, snapshot: snapshotOfRun(name, saved.get(name)!, snapshot) });
   }
+  const names = restored.map((one) => one.to);
+  const otherwise = `, or add --alone to restore only ${to}`;
+  requireNamedDirectories(store, request, { names, named: [to, ...wanted.With], otherwise });
   const options = { target, isForced: wanted.Force, newId: idMaker(host) };
   const start = () => {
     const now = host.clock.now();
@@ -175,6 +185,7 @@ function readRestoreRequest(body: unknown): Required<RestoreVolumeRequest> {
     As = '',
     Force = false,
     Alone = false,
+    With = [],
     ...unknown
   } = (body ?? {}) as Record<string, unknown>;
   const areTexts = typeof Snapshot === 'string' && typeof Node === 'string' && typeof As === 'string';
@@ -182,12 +193,13 @@ function readRestoreRequest(body: unknown): Required<RestoreVolumeRequest> {
     areTexts &&
     typeof Force === 'boolean' &&
     typeof Alone === 'boolean' &&
+    isNames(With) &&
     Object.keys(unknown).length === 0
   )
-    return { Snapshot, Node, As, Force, Alone };
+    return { Snapshot, Node, As, Force, Alone, With };
   throw new ShoalError(
     'invalid-argument',
-    'the body may have the strings Snapshot, Node and As, and the booleans Force and Alone',
+    'the body may have the strings Snapshot, Node and As, the booleans Force and Alone, and the list With',
   );
 }
 

@@ -8,7 +8,7 @@ import type { View } from '../../../model/view.ts';
 import { listedUsers, oldCopiesOf } from '../../../model/volume-descriptions.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { copyOn, mayHoldData, nodesWithData, ownerName } from '../../../model/volumes/copies.ts';
-import { hasData } from '../../../model/volumes/operations.ts';
+import { hasData, keptAs } from '../../../model/volumes/operations.ts';
 import { about, type Intent } from '../../http/action-plans.ts';
 
 function identityOf(volume: Volume | undefined) {
@@ -27,6 +27,11 @@ export function volumeRemoval(view: View, volume: Volume, obstacle: string | und
     return {
       identity,
       effects: [`${name} no longer pins its replica to node ${owner}. No data is deleted.`],
+    };
+  if (volume.Path)
+    return {
+      identity,
+      effects: [`The cluster forgets volume ${name}. The directory ${volume.Path} stays on node ${owner}.`],
     };
   const effects = [
     obstacle
@@ -51,7 +56,7 @@ export function volumeMove(view: View, volumes: readonly Volume[], target: Clust
   if (!target) return { identity, effects: [] };
   const [from, to] = [ownerName(view, volumes[0]!), nodeName(target)];
   const names = volumes.map(({ Spec }) => Spec.Name);
-  const withData = volumes.filter(hasData).map(({ Spec }) => Spec.Name);
+  const withData = volumes.filter((one) => hasData(one) && !one.Path).map(({ Spec }) => Spec.Name);
   const effects = [
     ...about(names, (list) => `Moves ${list} from node ${from} to node ${to}.`),
     ...about(
@@ -63,6 +68,11 @@ export function volumeMove(view: View, volumes: readonly Volume[], target: Clust
       (list) => `Node ${to} already has data named ${list}, which it keeps as an old copy for a week.`,
     ),
     ...(withData.length > 0 ? [`Node ${from} keeps the data as an old copy for a week.`] : []),
+    ...about(
+      volumes.flatMap(({ Path }) => Path ?? []),
+      (list) =>
+        `These directories are written on node ${to}, and also stay on node ${from} until you delete them: ${list}.`,
+    ),
   ];
   return { identity, effects };
 }
@@ -84,7 +94,7 @@ export function volumeRestore(
         recorded && recorded.NodeID !== target.ID
           ? ` The volume leaves node ${ownerName(view, recorded)}.`
           : '';
-      return `Replaces the data of volume ${to} with ${data}, on node ${node}.${move} Later changes remain only in an old copy, for a week.`;
+      return `Replaces the data of volume ${to} with ${data}, on node ${node}.${move} Later changes remain only ${recorded?.Path ? keptAs(recorded) : 'in an old copy, for a week'}.`;
     }),
     ...about(
       userNames(view, names),

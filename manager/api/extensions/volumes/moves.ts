@@ -1,4 +1,5 @@
 /** Starts moves of volumes, and cancels operations. The leader runs them; clients poll the volume. */
+
 import { type Request, Router } from 'express';
 import { retryOnConflict } from '../../../../proto/api/conflict-retry.ts';
 import type { MovePlan } from '../../../../proto/api/volumes.ts';
@@ -8,6 +9,8 @@ import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import type { MoveOperation, MoveRequest, StartedOperation } from '../../../../proto/volumes/operations.ts';
 import type { View } from '../../../model/view.ts';
+import { ownerName } from '../../../model/volumes/copies.ts';
+import { reasonToStay } from '../../../model/volumes/directories.ts';
 import {
   hasData,
   refusalOfSource,
@@ -19,8 +22,15 @@ import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { actionPlan, requireShownPlan } from '../../http/action-plans.ts';
 import { lookupNode } from '../../http/lookup.ts';
 import { commit, jsonBody, managedCluster, pathOf } from '../../http/request.ts';
+import { requireOwnPin } from './assignment.ts';
 import { volumeMove } from './intents.ts';
-import { lookupVolume, requireNoOperation, visibleStore } from './volume-lookup.ts';
+import {
+  isNames,
+  lookupVolume,
+  requireNamedDirectories,
+  requireNoOperation,
+  visibleStore,
+} from './volume-lookup.ts';
 
 const shownRefusals = 5;
 
@@ -63,13 +73,45 @@ export function cancelOperation(cluster: ManagedCluster, id: string): Promise<vo
 }
 
 function readMoveRequest(body: unknown): MoveRequest {
-  const { Node = '', Force = false, ...unknown } = (body ?? {}) as Record<string, unknown>;
-  if (typeof Node === 'string' && typeof Force === 'boolean' && Object.keys(unknown).length === 0)
-    return { Node, Force };
-  throw new ShoalError('invalid-argument', 'the body must be {"Node": NAME or ID, "Force": true or false}');
+  const { Node = '', Force = false, With = [], ...unknown } = (body ?? {}) as Record<string, unknown>;
+  if (
+    typeof Node === 'string' &&
+    typeof Force === 'boolean' &&
+    isNames(With) &&
+    Object.keys(unknown).length === 0
+  )
+    return { Node, Force, With };
+  throw new ShoalError(
+    'invalid-argument',
+    'the body must be {"Node": NAME or ID, "Force": true or false}, and may have a list "With"',
+  );
 }
 
-function planMove(cluster: ManagedCluster, request: Request, { Node, Force = false }: MoveRequest): MovePlan {
+/** Throws when the move would take a directory of the host along, or leave one behind, without being asked to. */
+function requireWanted(
+  view: View,
+  request: Request,
+  volume: Volume,
+  { Node, Force, With = [] }: MoveRequest,
+): void {
+  const { Name } = volume.Spec;
+  const volumes = volumesMovedWith(view, volume);
+  requireOwnPin(view, Name);
+  const reason = reasonToStay(view, volumes);
+  const isOfPin = volumes.some((one) => !hasData(one));
+  if (reason && (!Node || (isOfPin && !Force)))
+    throw new ShoalError(
+      'failed-precondition',
+      `volume ${Name} stays on node ${ownerName(view, volume)}, because ${reason}${Node ? '. If the other node has that data too, add --force' : ''}`,
+    );
+  requireNamedDirectories(view, request, {
+    names: volumes.map(({ Spec }) => Spec.Name),
+    named: [Name, ...With],
+  });
+}
+
+function planMove(cluster: ManagedCluster, request: Request, move: MoveRequest): MovePlan {
+  const { Node, Force = false } = move;
   const volume = lookupVolume(cluster.store, pathOf(request, 'name'));
   const volumes = volumesMovedWith(cluster.store, volume);
   const targets = cluster.volumeTransfers.targets(volumes, Force);
@@ -78,6 +120,8 @@ function planMove(cluster: ManagedCluster, request: Request, { Node, Force = fal
     throw new ShoalError('conflict', `volume ${volume.Spec.Name} is already on node ${nodeName(target)}`);
   const plan = actionPlan(volumeMove(visibleStore(cluster, request), volumes, target), () => {
     for (const one of volumes) requireNoOperation(one);
+    // The dashboard shows the plan for a node that it then names.
+    requireWanted(cluster.store, request, volume, { ...move, Node: target?.ID ?? 'any' });
     requireSources(cluster.store, volumes);
     chooseTarget(targets, target, volume);
   });
@@ -86,21 +130,25 @@ function planMove(cluster: ManagedCluster, request: Request, { Node, Force = fal
     Name: nodeName(node),
     ...(refusal && { Refusal: refusal }),
   }));
-  return { ...plan, ...(target && { NodeID: target.ID }), Targets };
+  const Reason = reasonToStay(cluster.store, volumes);
+  const Stays = Reason && { Reason, Volumes: volumes.map(({ Spec }) => Spec.Name) };
+  return { ...plan, ...(target && { NodeID: target.ID }), Targets, ...(Stays && { Stays }) };
 }
 
 async function startMove(
   host: ApiHost,
   cluster: ManagedCluster,
   request: Request,
-  { Node, Force = false }: MoveRequest,
+  move: MoveRequest,
 ): Promise<StartedOperation> {
+  const { Node, Force = false } = move;
   const volume = lookupVolume(cluster.store, pathOf(request, 'name'));
   const volumes = volumesMovedWith(cluster.store, volume);
   const Volumes = volumes.map(({ Spec }) => Spec.Name);
   for (const one of volumes) requireNoOperation(one);
   const wanted = Node ? lookupNode(cluster, Node) : undefined;
   if (wanted?.ID === volume.NodeID) return { ID: '', Volumes, Node: nodeName(wanted) };
+  requireWanted(cluster.store, request, volume, move);
   requireSources(cluster.store, volumes);
   const target = chooseTarget(cluster.volumeTransfers.targets(volumes, Force), wanted, volume);
   requireShownPlan(request, () => volumeMove(visibleStore(cluster, request), volumes, target));
@@ -116,7 +164,8 @@ async function startMove(
     ...(Force && { Force }),
   };
   await commit(cluster, withOperation(volumes, operation));
-  return { ID: operation.ID, Volumes, Node: nodeName(target) };
+  const Paths = volumes.flatMap(({ Path }) => Path ?? []);
+  return { ID: operation.ID, Volumes, Node: nodeName(target), ...(Paths.length > 0 && { Paths }) };
 }
 
 /** Throws unless the data of all volumes can be read. */

@@ -48,7 +48,10 @@ export function removalRoutes(host: ApiHost): Router {
     const plan = actionPlan(volumeRemoval(visible, volume, obstacle), () =>
       requireOwner(store, requireUnused(store, visible, volume), isForced),
     );
-    response.json({ ...plan, DeletesData: hasData(volume) && !obstacle } satisfies VolumeRemovalPlan);
+    response.json({
+      ...plan,
+      DeletesData: hasData(volume) && !volume.Path && !obstacle,
+    } satisfies VolumeRemovalPlan);
   });
   routes.delete('/swarm/volumes/:name', async (request, response) => {
     const isForced = strictFlag(request, 'force');
@@ -121,6 +124,12 @@ async function remove(
       ...memo,
     ]);
   } else await removeWithData(host, cluster, volume, memo);
+  if (volume.Path) {
+    const nodes = [...new Set([owner, ...holders.map(nodeName)])].join(', ');
+    return {
+      Warnings: [`the directory ${volume.Path} stays on ${nodes}, because the cluster never deletes one`],
+    };
+  }
   const others = holders
     .filter(({ ID }) => ID !== volume.NodeID)
     .sort((a, b) => nodeName(a).localeCompare(nodeName(b)));
@@ -152,7 +161,7 @@ function removalMemo(
   const { ID: VolumeID, Spec, NodeID, Generation } = volume;
   const keepers = holders.filter(({ ID }) => keepsData || ID !== NodeID);
   const mayStay = keepsData || keepers.length > 0 || Generation > 1;
-  if (!mayStay || !hasData(volume) || !canStore(view, 'removedVolume')) return [];
+  if (!mayStay || !hasData(volume) || volume.Path || !canStore(view, 'removedVolume')) return [];
   const removed = newRemovedVolume(idMaker(host)(), Spec.Name, Spec.Labels[stackLabel], keepers);
   return [{ op: 'create', kind: 'removedVolume', object: { ...removed, VolumeID } }];
 }

@@ -12,7 +12,7 @@ import type { Change } from '../../../model/change.ts';
 import type { View } from '../../../model/view.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { damageOf, nodesWithData } from '../../../model/volumes/copies.ts';
-import { refusalOfHost, refusalOfOverwrite } from '../../../model/volumes/operations.ts';
+import { keptAs, refusalOfHost, refusalOfOverwrite } from '../../../model/volumes/operations.ts';
 import { newVolume } from '../../../model/volumes/records.ts';
 import { namesPlacedWith } from '../../../model/volumes/users.ts';
 import { checkUnrecorded } from './archive-plan.ts';
@@ -144,8 +144,9 @@ export function restoreChanges(
       replaced.length === 1
         ? `volume ${replaced[0]} has`
         : `volumes ${replaced.join(', ')} were saved together, and have`;
+    const directory = volumes.find(({ volume }) => volume.Path)?.volume;
     refuse(
-      `${subject} data. Add --force to replace it: the tasks are stopped for that, and the former data is kept for a week. Or restore to a new volume with --as NAME`,
+      `${subject} data. Add --force to replace it: the tasks are stopped for that, and the former data is kept ${directory ? keptAs(directory) : 'for a week'}. Or restore to a new volume with --as NAME`,
     );
   }
   const refusal = volumes.map(({ volume }) => refusalOfOverwrite(volume, target, isForced)).find(Boolean);

@@ -1,9 +1,12 @@
 /** Finds the volume that a request names. Beginnings of ids are not accepted, because they could be new names. */
+
 import type { Request } from 'express';
 import { asId, type VolumeId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { Volume } from '../../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
+import { missingGrant } from '../../../model/access/change-rights.ts';
+import { directoryNeeds } from '../../../model/access/volume-rights.ts';
 import type { View } from '../../../model/view.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { nodesWithData } from '../../../model/volumes/copies.ts';
@@ -40,4 +43,44 @@ export function requireNoOperation({ Spec, Operation }: Volume): void {
 /** A request that changes something decides with all objects, but its messages must not name those of other stacks. */
 export function visibleStore({ store }: ManagedCluster, request: Request): View {
   return filteredStore(store, scopeOf(request).caller, 'reading');
+}
+
+/**
+ * Throws unless the caller may replace or move the directories of hosts among `names`, and has named each of them.
+ * `otherwise`: another way to go on.
+ */
+export function requireNamedDirectories(
+  view: View,
+  request: Request,
+  {
+    names,
+    named,
+    otherwise = '',
+  }: { names: readonly string[]; named: readonly string[]; otherwise?: string },
+): void {
+  const scope = scopeOf(request);
+  const Reason = names
+    .map((name) => missingGrant(scope.caller, `volume ${name}`, directoryNeeds(name)))
+    .find(Boolean);
+  if (Reason && scope.caller.Role !== 'admin') {
+    scope.record({ Result: 'refused', Reason });
+    throw new ShoalError('permission-denied', Reason);
+  }
+  const stranger = named.find((name) => !names.includes(name));
+  if (stranger !== undefined)
+    throw new ShoalError(
+      'invalid-argument',
+      `volume ${stranger} is not among the affected volumes (${names.join(', ')}): leave out --with ${stranger}`,
+    );
+  const unnamed = names.filter((name) => volumeNamed(view, name)?.Path && !named.includes(name));
+  if (unnamed.length === 0) return;
+  const paths = unnamed.map((name) => volumeNamed(view, name)?.Path).join(', ');
+  throw new ShoalError(
+    'failed-precondition',
+    `volume ${named[0]} is used together with ${paths} of its node, and a command has to name each directory that it changes. Add ${unnamed.map((name) => `--with ${name}`).join(' ')}${otherwise}`,
+  );
+}
+
+export function isNames(value: unknown): value is string[] {
+  return Array.isArray(value) && value.every((name) => typeof name === 'string');
 }

@@ -5,8 +5,11 @@
 
 import { Router } from 'express';
 import { type AssignRequest, type ListedVolume, volumeStates } from '../../../../proto/api/volumes.ts';
+import { nodeName } from '../../../../proto/objects/node.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { inspectedVolume, listedVolumes } from '../../../model/volume-descriptions.ts';
+import { volumeNamed } from '../../../model/volumes/claims.ts';
+import { refusalOfDirectories, refusalOfHost } from '../../../model/volumes/operations.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import {
   checkFilters,
@@ -88,11 +91,26 @@ function assignRoutes(host: ApiHost): Router {
       now: host.clock.now(),
     };
     const changes = assignmentChanges(store, assignment);
+    await requireDirectory(cluster, assignment);
     const answer = assignmentResponse(visibleStore(cluster, request), assignment, changes);
     if (changes.length > 0) await commit(cluster, changes);
     const GivenUp = await withSizes(cluster, host.clock, answer.GivenUp, () => answer.Name, copiesLimitMs);
     response.json({ ...answer, GivenUp });
   });
+}
+
+/** A node reports only the directories that it was asked for. With --empty, it creates a missing one. */
+async function requireDirectory({ store, volumeHosts }: ManagedCluster, { name, node, isEmpty }: Assignment) {
+  const volume = volumeNamed(store, name);
+  if (!volume?.Path) return;
+  const refusal = refusalOfHost(node) ?? refusalOfDirectories(node, volume);
+  if (refusal) throw new ShoalError('failed-precondition', refusal);
+  const directory = { name, path: volume.Path, labels: volume.Spec.Labels };
+  await volumeHosts
+    .request(node.ID, 'add-directory', { ...directory, contents: isEmpty ? 'none' : 'data' })
+    .catch((cause: ShoalError) => {
+      throw new ShoalError(cause.code, `on node ${nodeName(node)}: ${cause.message}`, { cause });
+    });
 }
 
 function readAssignRequest(body: unknown): AssignRequest {

@@ -1,4 +1,5 @@
 /** The decisions about mounts in situations that are slow to bring about. lab/volumes/compose-mounts has real engines. */
+
 import assert from 'node:assert/strict';
 import type { Project, ProjectService } from '../../../../proto/compose/project/project.ts';
 import { decideMounts } from '../../../../proto/compose/project-mounts/project-mounts.ts';
@@ -6,6 +7,7 @@ import { isSystemPath, nameFor, sourcesOf } from '../../../../proto/compose/proj
 import type { Host, LocalPath, VolumeRecord } from '../../../../proto/compose/project-mounts/survey.ts';
 import type { Mount, ServiceSpec } from '../../../../proto/objects/objects.ts';
 import { capabilitiesLabel } from '../../../../proto/options/agent-capabilities.ts';
+import { directoryName } from '../../../../proto/syntax/host-directory.ts';
 import type { PathKind } from '../../../../proto/volumes/host-paths.ts';
 
 interface Situation {
@@ -344,5 +346,28 @@ describe('mounts of a Compose project: named volumes', () => {
   it('refuses to start replicas on a new volume after their node was removed', () => {
     const { refusal } = decide({ app: [app, { replicas: 2 }] }, { records: { 'slot:shop_app.1': 'gone' } });
     assert.match(refusal, /had its data on node gone/);
+  });
+});
+
+describe('mounts of a Compose project: a directory with a record', () => {
+  const name = directoryName('shop', '/srv/data');
+  const moved = {
+    paths: { h1: { '/srv/data': 'directory' }, h2: { '/srv/data': 'directory' } },
+    records: { [name]: 'h2', 'slot:shop_app.1': 'h1' },
+  } as const;
+
+  it('follows the record, although the former node has the path, the pin and the deployed constraint', () => {
+    for (const deployed of [{}, { deployed: [{ Source: '/srv/data' }, 'h1'] } as const]) {
+      const { node, refusal } = decide({ app: '/srv/data:/data' }, { ...moved, ...deployed });
+      assert.deepEqual([node, refusal], ['h2', '']);
+    }
+  });
+
+  it('names the commands when a constraint asks for another node', () => {
+    const { refusal } = decide({ app: ['/srv/data:/data', on('node.hostname==h1')] }, moved);
+    assert.match(
+      refusal,
+      new RegExp(`had its data on node h2.*volume assign ${name} h1.*volume move ${name} h1`),
+    );
   });
 });

@@ -30,12 +30,13 @@ export function otherCopies(view: View): OtherCopy[] {
 }
 
 export function otherCopy(view: View, node: ClusterNode, copy: VolumeCopy): OtherCopy {
-  const { Name, Stack = '' } = copy;
+  const { Name, Stack = '', Path } = copy;
   const Status = statusOf(view, node, copy);
   const retiredAt = Status === 'old' ? timeOfOldCopy(Name) : undefined;
   return {
     Name,
     Stack,
+    ...(Path && { Path }),
     NodeID: node.ID,
     Node: nodeName(node),
     IsNodeDown: node.Status.State === 'down',

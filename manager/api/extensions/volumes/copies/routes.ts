@@ -38,13 +38,16 @@ export function copyRoutes(host: ApiHost): Router {
     const cluster = await managedCluster(host, request);
     const { store, volumeHosts } = cluster;
     const [name, node] = [pathOf(request, 'name'), lookupNode(cluster, pathOf(request, 'node'))];
-    const { IsNodeDown, Node, Status } = removableCopy(store, node, name, strictFlag(request, 'force'));
+    const { IsNodeDown, Node, Status, Path } = removableCopy(store, node, name, strictFlag(request, 'force'));
     if (!IsNodeDown) await volumeHosts.request(node.ID, 'remove', { name }, { timeoutMs: removalWaitMs });
-    else if (Status === 'unused') {
+    else if (Status === 'unused' && !Path) {
       const object = newRemovedVolume(idMaker(host)(), name, stackOfVolume(store, name), [node]);
       await commit(cluster, [{ op: 'create', kind: 'removedVolume', object }]);
     }
-    const Warnings = IsNodeDown ? [unusedCopyWarning('the data', name, Node)] : [];
+    const ofVolume = IsNodeDown ? [unusedCopyWarning('the data', name, Node)] : [];
+    const Warnings = Path
+      ? [`the directory ${Path} stays on ${Node}, because the cluster never deletes one`]
+      : ofVolume;
     response.json({ Warnings } satisfies RemoveResponse);
   });
   return routes;

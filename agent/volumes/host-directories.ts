@@ -1,0 +1,283 @@
+/**
+ * The directories of this host that the cluster treats as volumes, and their staging directories. In: the leader's
+ * requests. Out: a file with their names, paths and markers, which LocalVolumes shows beside the engine's volumes.
+ * Nothing here deletes a directory that holds a user's data.
+ */
+import { readFileSync } from 'node:fs';
+import { chmod, chown, mkdir, readFile, rmdir, stat } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import pLimit from 'p-limit';
+import type { Labels } from '../../proto/objects/objects.ts';
+import type { VolumeMarker } from '../../proto/objects/volume.ts';
+import { flushDirectory, renameDurably } from '../../proto/runtime/durable-file.ts';
+import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { writeJsonFile } from '../../proto/runtime/json-file.ts';
+import { runProgram } from '../../proto/runtime/run-program.ts';
+import type { Clock, Log } from '../../proto/runtime/runtime.ts';
+import { hostPathLabel, isOfSystem, isWithin } from '../../proto/syntax/host-directory.ts';
+import { oldCopyName, stagingLabel } from '../../proto/volumes/copy-names.ts';
+import { pathState } from '../../proto/volumes/path-state.ts';
+import type { VolumeRequestOf } from '../../proto/volumes/requests.ts';
+import type { StagingNeeds } from '../../proto/volumes/transfer-requests.ts';
+import type { ContainerMount, EngineHost, EngineVolume } from '../engine/engine-volumes.ts';
+
+interface Entry {
+  /** As the tasks mount it. */
+  readonly path: string;
+  readonly labels: Labels;
+  readonly marker?: VolumeMarker | undefined;
+  /** Only of a staging volume: its folder, and the directory beside it that the folder's `_data` is to replace. */
+  readonly staging?: { readonly folder: string; readonly replaces: string };
+}
+
+export interface HostDirectoriesOptions {
+  readonly dataDir: string;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly host: Pick<EngineHost, 'sharesFiles'>;
+}
+
+function refuse(message: string): never {
+  throw new ShoalError('failed-precondition', message);
+}
+
+export class HostDirectories {
+  readonly #options: HostDirectoriesOptions;
+  /** It outlives a membership, as the markers of volumes do. */
+  readonly #file: string;
+  readonly #writes = pLimit(1);
+  #entries: ReadonlyMap<string, Entry>;
+
+  constructor(options: HostDirectoriesOptions) {
+    this.#options = options;
+    this.#file = join(options.dataDir, 'host-directories.json');
+    this.#entries = storedEntries(this.#file, options.log);
+  }
+
+  has(name: string): boolean {
+    return this.#entries.has(name);
+  }
+
+  /** Without their directories, so that a file server that hangs does not hold up the node's reports. */
+  list(): EngineVolume[] {
+    return [...this.#entries].map(([name, entry]) => volumeOf(name, entry));
+  }
+
+  async inspect(name: string): Promise<EngineVolume | undefined> {
+    const entry = this.#entries.get(name);
+    if (!entry) return undefined;
+    const directory = await this.#resolve(entry.staging ? join(entry.staging.folder, '_data') : entry.path);
+    return { ...volumeOf(name, entry), ...(directory && { directory }) };
+  }
+
+  async add({ name, path, labels, contents }: VolumeRequestOf<'add-directory'>): Promise<void> {
+    await this.#requireHostFiles();
+    if (contents === 'none')
+      await mkdir(path, { recursive: true }).catch((error) => refuse(messageOf(error)));
+    const directory = await this.#resolve(path);
+    const hasData = contents && directory && (await pathState(directory)).Kind === 'directory';
+    if (contents === 'data' && !hasData)
+      refuse(`${path} is missing or empty. Copy the data there, or add --empty to start without data`);
+    if (contents === 'none' && hasData)
+      refuse(`${path} holds data. Leave out --empty to use that data, or move it away first`);
+    if (!directory) refuse(`${path} is not a directory`);
+    await this.#change(name, (entry) => (entry?.path === path ? entry : { path, labels }));
+  }
+
+  /** Resolves with false when the name is unknown. */
+  async writeMarker(name: string, marker: VolumeMarker | undefined): Promise<boolean> {
+    return (await this.#change(name, (entry) => entry && { ...entry, marker })) !== undefined;
+  }
+
+  /** Forgets the name. Only the data of a staging volume is deleted. */
+  async remove(name: string): Promise<void> {
+    const { staging } = this.#entries.get(name) ?? {};
+    if (staging) await this.#delete(staging.folder);
+    await this.#change(name, () => undefined);
+  }
+
+  /**
+   * Returns a test for the mounts through which a container reaches the files of the directory `name`, also of one that
+   * is only staged so far. Undefined for other names.
+   */
+  async mountTest(name: string): Promise<((mount: ContainerMount) => boolean) | undefined> {
+    const entries = this.#entries;
+    const { path } =
+      entries.get(name) ?? [...entries.values()].find(({ labels }) => labels[stagingLabel] === name) ?? {};
+    if (!path) return undefined;
+    const paths = [path, (await this.#resolve(path)) ?? path];
+    return (mount) => {
+      const source = mount.name ? entries.get(mount.name)?.path : mount.source;
+      if (source === undefined) return false;
+      // Monitoring and management tools mount / or /var, and must not be paused for each backup.
+      const writesAround = (own: string) => mount.isWritable && !isOfSystem(source) && isWithin(source, own);
+      return paths.some((own) => isWithin(own, source) || writesAround(own));
+    };
+  }
+
+  /** The staged data is beside the directory, because it has to be on the same file system. */
+  async createStaging(
+    staging: string,
+    labels: Labels,
+    { path, isForced }: NonNullable<StagingNeeds['directory']>,
+  ) {
+    await this.#requireHostFiles();
+    const entries = this.#entries;
+    const replaces = (await this.#resolve(path)) ?? (await this.#placeOfMissing(path));
+    if (isOfSystem(replaces) || isWithin(replaces, this.#options.dataDir))
+      refuse(
+        `${replaces} belongs to the system, so it is not replaced: restore with --as NAME, and copy the files`,
+      );
+    const mountPoint = (await mountPoints()).find((one) => isWithin(replaces, one));
+    if (mountPoint)
+      refuse(
+        `${mountPoint} is a mount point, so ${path} can't be replaced. Let the service mount a directory below the mount point, or copy the files by hand (docs/directories.md)`,
+      );
+    const isKnown = entries.get(labels[stagingLabel] ?? '')?.path === path;
+    if (!isForced && !isKnown && (await pathState(replaces)).Kind === 'directory')
+      refuse(`${path} holds other data. With --force, that data is kept as ${replaces}.old-DATE-TIME`);
+    const folder = join(dirname(replaces), `.${staging}`);
+    // The entry comes first, so that the leader has the folder removed after any crash.
+    await this.#change(staging, () => ({ path, labels, staging: { folder, replaces } }));
+    await mkdir(folder, { recursive: true, mode: 0o700 });
+    await createLike(replaces, join(folder, '_data'));
+    await flushDirectory(dirname(folder));
+  }
+
+  /** Deletes what a staging directory has so far. Resolves with the path that its data is for. */
+  async emptyStaging(name: string): Promise<string> {
+    const { path, staging } = this.#entries.get(name) ?? {};
+    if (!path || !staging) throw new ShoalError('not-found', `the staging directory ${name} was removed`);
+    await this.#delete(join(staging.folder, '_data'));
+    await createLike(staging.replaces, join(staging.folder, '_data'));
+    return path;
+  }
+
+  /** Renames the directory, and gives the staged one its name. It continues correctly after a crash at any point. */
+  async activate(name: string, stagingName: string, marker: VolumeMarker): Promise<void> {
+    const {
+      path,
+      labels: { [stagingLabel]: _, ...labels } = {},
+      staging,
+    } = this.#entries.get(stagingName) ?? {};
+    if (!path || !staging || !(await exists(staging.folder)))
+      throw new ShoalError('not-found', `the staging directory of ${name} was removed`);
+    const { folder, replaces } = staging;
+    // Without `_data`, it was renamed before a crash.
+    if (await exists(join(folder, '_data'))) {
+      await this.#keepAsOld(replaces);
+      await renameDurably(join(folder, '_data'), replaces);
+    }
+    await flushDirectory(dirname(replaces));
+    await this.#change(name, () => ({ path, labels, marker }));
+  }
+
+  async #delete(staged: string): Promise<void> {
+    const command = ['rm', '-rf', '--one-file-system', '--', staged];
+    const { status, stderr } = await runProgram(command, this.#options, 'coreutils');
+    if (status !== 0) refuse(`${staged} can't be removed: ${stderr}`);
+  }
+
+  async #keepAsOld(directory: string): Promise<void> {
+    // This succeeds only for an empty directory.
+    await rmdir(directory).catch(() => {});
+    for (let timeMs = this.#options.clock.now(); await exists(directory); timeMs += 1_000) {
+      const old = join(dirname(directory), oldCopyName(basename(directory), timeMs));
+      if (!(await exists(old))) await renameDurably(directory, old);
+    }
+  }
+
+  async #placeOfMissing(path: string): Promise<string> {
+    const { status } = await runProgram(
+      ['sh', '-c', '[ ! -e "$1" ] && [ ! -L "$1" ]', 'sh', path],
+      this.#options,
+    );
+    if (status !== 0) refuse(`${path} is not a directory: move it away`);
+    await mkdir(dirname(path), { recursive: true }).catch((error) => refuse(messageOf(error)));
+    return join((await this.#resolve(dirname(path))) ?? dirname(path), basename(path));
+  }
+
+  /** Follows links, as a bind mount does. A file server that hangs blocks only the shell, and no thread of this process. */
+  async #resolve(path: string): Promise<string | undefined> {
+    const { status, stdout } = await runProgram(
+      ['sh', '-c', 'cd -P -- "$1" && pwd -P', 'sh', path],
+      this.#options,
+    );
+    return status === 0 ? stdout.slice(0, -1) : undefined;
+  }
+
+  async #requireHostFiles(): Promise<void> {
+    if (!(await this.#options.host.sharesFiles()))
+      refuse('shoald runs where it can’t see the host’s files, such as in a container');
+  }
+
+  #change(name: string, next: (entry: Entry | undefined) => Entry | undefined): Promise<Entry | undefined> {
+    return this.#writes(async () => {
+      const entries = new Map(this.#entries);
+      const entry = next(entries.get(name));
+      if (entry === entries.get(name)) return entry;
+      if (entry) entries.set(name, entry);
+      else entries.delete(name);
+      await writeJsonFile(this.#file, Object.fromEntries(entries));
+      this.#entries = entries;
+      return entry;
+    });
+  }
+}
+
+/** It is read at once, because a report without the directories would make the managers take them for lost. */
+function storedEntries(file: string, log: Log): Map<string, Entry> {
+  try {
+    return new Map(Object.entries(JSON.parse(readFileSync(file, 'utf8'))));
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ENOENT')
+      log.warn(
+        { file, reason: messageOf(error) },
+        'the list of directories is damaged: run "shoal volume assign" for each directory of this node',
+      );
+    return new Map();
+  }
+}
+
+function volumeOf(name: string, { path, labels, marker, staging }: Entry): EngineVolume {
+  if (staging) return { name, labels, isExternal: false };
+  return {
+    name,
+    labels: { ...labels, [hostPathLabel]: path },
+    isExternal: false,
+    hostPath: path,
+    ...(marker && { marker }),
+  };
+}
+
+/** A server that loads a dump and does not run as root has to own its directory. */
+async function createLike(model: string, directory: string): Promise<void> {
+  const found = await stat(model).catch(() => undefined);
+  if (!(await mkdir(directory, { recursive: true })) || !found) return;
+  await chown(directory, found.uid, found.gid);
+  await chmod(directory, found.mode & 0o7777);
+}
+
+function exists(path: string): Promise<boolean> {
+  return stat(path).then(Boolean, (error: NodeJS.ErrnoException) => {
+    if (error.code === 'ENOENT') return false;
+    throw error;
+  });
+}
+
+async function mountPoints(): Promise<string[]> {
+  const lines = (await readFile('/proc/self/mountinfo', 'utf8')).trim().split('\n');
+  const unescaped = (text: string) =>
+    text.replace(/\\(\d{3})/g, (_, code) => String.fromCharCode(Number.parseInt(code, 8)));
+  return lines.map((line) => unescaped(line.split(' ')[4] ?? ''));
+}
+
+/** Throws when a copy of a host's directory would lack files that its containers see. No copy enters another file system. */
+export async function requireOneFileSystem({ hostPath, directory }: EngineVolume): Promise<void> {
+  if (!hostPath || !directory) return;
+  const inner = (await mountPoints()).find((one) => one !== directory && isWithin(directory, one));
+  if (inner)
+    refuse(
+      `a copy of ${hostPath} would lack the file system that is mounted at ${inner}. Let the service mount the directories beside it and that file system separately`,
+    );
+}

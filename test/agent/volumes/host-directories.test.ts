@@ -1,0 +1,148 @@
+import assert from 'node:assert/strict';
+import fs from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { mock } from 'node:test';
+import { HostDirectories } from '../../../agent/volumes/host-directories.ts';
+import { LocalVolumes } from '../../../agent/volumes/local-volumes.ts';
+import { activate, retire } from '../../../agent/volumes/transfer/data-swap.ts';
+import { asId, type VolumeId } from '../../../proto/objects/ids.ts';
+import { silentLog } from '../../../proto/runtime/runtime.ts';
+import { stagingLabel } from '../../../proto/volumes/copy-names.ts';
+import { realClock } from '../wait.ts';
+import { DirectoryEngine, runningContainer } from './transfer/directory-engine.ts';
+
+const name = 'shop_data.at-00000000';
+const marker = { ID: asId<VolumeId>('v1'), Generation: 2 };
+
+describe('directories of the host as volumes', () => {
+  let folder: string;
+  let project: string;
+  let path: string;
+  let engine: DirectoryEngine;
+
+  function prepare(): void {
+    project = fs.mkdtempSync(join(folder, 'project'));
+    path = join(project, 'data');
+    fs.mkdirSync(path);
+    fs.writeFileSync(join(path, 'old'), '');
+  }
+
+  /** A daemon that has just started. */
+  function daemon() {
+    const [clock, host] = [realClock(), { sharesFiles: async () => true }];
+    const directories = new HostDirectories({ dataDir: `${project}.state`, clock, log: silentLog, host });
+    return { directories, volumes: new LocalVolumes(engine.engine, directories), clock };
+  }
+
+  const add = (more = {}) => daemon().directories.add({ name, path, labels: {}, ...more });
+  async function stage(isForced = false): Promise<void> {
+    const staged = await daemon().volumes.createStaging(
+      'staging',
+      { [stagingLabel]: name },
+      { path, isForced },
+    );
+    fs.writeFileSync(join(staged.directory!, 'new'), '');
+  }
+  const files = () =>
+    (fs.readdirSync(project, { recursive: true }) as string[])
+      .map((one) => one.replace(/-\d+-\d+/, ''))
+      .sort();
+  const replaced = ['data', 'data.old', 'data.old/old', 'data/new'];
+
+  beforeEach(() => {
+    folder = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'shoal-directories-')));
+    engine = new DirectoryEngine(join(folder, 'engine'));
+    prepare();
+  });
+
+  afterEach(() => fs.rmSync(folder, { recursive: true }));
+
+  it('has the new data and keeps the old when the replacement is repeated after a crash at any rename', async () => {
+    const { rename } = fs.promises;
+    let crashes = 0;
+    for (let hasCrashed = true; hasCrashed; crashes += 1) {
+      prepare();
+      await add();
+      await stage();
+      let left = crashes;
+      const crashing = mock.method(fs.promises, 'rename', async (from: string, to: string) => {
+        assert.notEqual(left--, 0, 'crash');
+        await rename(from, to);
+      });
+      syncBuiltinESMExports();
+      hasCrashed = await activate(daemon(), name, 'staging', marker).then(() => false, Boolean);
+      crashing.mock.restore();
+      syncBuiltinESMExports();
+      await activate(daemon(), name, 'staging', marker);
+      assert.deepEqual(files(), replaced);
+      assert.deepEqual(
+        (await daemon().volumes.list()).map((one) => [one.name, one.marker]),
+        [[name, marker]],
+      );
+    }
+    assert.equal(crashes, 5);
+  });
+
+  it('changes nothing while a container runs on it, or when the staged data was deleted', async () => {
+    await add();
+    await stage();
+    engine.containers = () => [runningContainer('shell')];
+    await assert.rejects(activate(daemon(), name, 'staging', marker), /container shell uses/);
+    engine.containers = () => [];
+    fs.rmSync(join(project, '.staging'), { recursive: true });
+    await assert.rejects(activate(daemon(), name, 'staging', marker), { code: 'not-found' });
+    assert.deepEqual(files(), ['data', 'data/old']);
+  });
+
+  it('replaces unknown data only when it is forced, and then the target of a link', async () => {
+    path = `${project}.link`;
+    fs.symlinkSync(join(project, 'data'), path);
+    await assert.rejects(stage(), /holds other data. With --force/);
+    await stage(true);
+    await activate(daemon(), name, 'staging', marker);
+    assert.deepEqual([files(), fs.readdirSync(path)], [replaced, ['new']]);
+  });
+
+  it('refuses to replace a file, or the directory around the daemon’s own', async () => {
+    path = join(path, 'old');
+    await assert.rejects(add(), /is not a directory/);
+    await assert.rejects(stage(true), /is not a directory/);
+    path = folder;
+    await assert.rejects(stage(true), /belongs to the system/);
+  });
+
+  it('deletes staged data, but never the directory', async () => {
+    await add();
+    await stage();
+    const node = daemon();
+    await node.volumes.writeMarker(name, marker);
+    await retire(node, name, marker);
+    for (const one of ['staging', name]) await node.volumes.remove(one);
+    assert.deepEqual([files(), await daemon().volumes.list()], [['data', 'data/old'], []]);
+  });
+
+  it('is assigned only with data, or with --empty only without', async () => {
+    await assert.rejects(add({ contents: 'none' }), /holds data/);
+    path = join(project, 'new/data');
+    await assert.rejects(add({ contents: 'data' }), /is missing or empty/);
+    await add({ contents: 'none' });
+    assert.equal((await daemon().volumes.inspect(name))?.directory, path);
+  });
+
+  it('counts the containers that mount a part of it or write around it, but not those that watch the host', async () => {
+    await add();
+    const shows = (await daemon().directories.mountTest(name))!;
+    const sources = [join(path, 'logs'), project, `${path}2`, '/'];
+    assert.deepEqual(
+      sources.map((source) => shows({ source, isWritable: true })),
+      [true, true, false, false],
+    );
+    assert.deepEqual(
+      sources.map((source) => shows({ source, isWritable: false })),
+      [true, false, false, false],
+    );
+    assert.ok(shows({ name, isWritable: true }));
+  });
+});

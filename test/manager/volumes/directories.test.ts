@@ -1,0 +1,218 @@
+/** Directories that Compose projects use in place: their records, their services, drains, warnings and access. */
+import assert from 'node:assert/strict';
+import { backupServiceOf } from '../../../manager/model/volumes/backup-policy.ts';
+import { reasonToStay, refusalOfNewDirectories } from '../../../manager/model/volumes/directories.ts';
+import { unsavedData } from '../../../manager/model/volumes/mount-warnings.ts';
+import { volumesMovedWith } from '../../../manager/model/volumes/operations.ts';
+import type { NodeId } from '../../../proto/objects/ids.ts';
+import { type Mount, stackLabel } from '../../../proto/objects/objects.ts';
+import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
+import { directoryName, hostPathLabel, projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
+import { labelsOf, succeeds, TwoStacks } from '../api/access/two-stacks.ts';
+import { mountingSpec, TestVolumes, volumeMount } from '../api/extensions/volumes/test-volumes.ts';
+import { TransferCluster } from './operations/transfer-cluster.ts';
+import { mount, VolumeWorld } from './volume-world.ts';
+
+const Path = '/srv/data';
+const name = directoryName('shop', Path);
+const bind = (Source: string): Mount => ({ Type: 'bind', Source, Target: Source });
+const ofProject = { [stackLabel]: 'shop', [projectServiceLabel]: 'app' };
+const sticky = { 'shoal.volume.sticky': 'true' };
+const on = (node: string) => ({ Placement: { Constraints: [`node.id==${node}`] } });
+
+/** As `compose up` mounts a relative path. */
+function inPlace(Source: string, device: string, file?: string): Mount {
+  const Labels = { [hostPathLabel]: file ? `${device}/${file}` : device };
+  const DriverConfig = { Name: 'local', Options: { type: 'none', o: 'rbind', device } };
+  return mount(Source, { VolumeOptions: { Labels, DriverConfig, ...(file && { Subpath: file }) } });
+}
+
+function worldWith(mounts: Mount[], labels: object = sticky, featureVersion = 3): VolumeWorld {
+  const world = new VolumeWorld(featureVersion);
+  for (const node of ['n1', 'n2'])
+    world.setNode(node, {
+      Description: { Engine: { Labels: { [capabilitiesLabel]: 'volumes,host-directories' } } },
+    });
+  return world.add('app', mounts, { Labels: { ...ofProject, ...labels }, TaskTemplate: on('n1') }).run();
+}
+
+const found = (world: VolumeWorld, Name = name) => world.has('n1', { Name, Path }).run();
+const stays = (world: VolumeWorld, volume: string) =>
+  reasonToStay(world.store, volumesMovedWith(world.store, world.volume(volume)!)) ?? '';
+
+describe('directories that are used in place', () => {
+  for (const [form, given] of Object.entries({ absolute: bind(Path), relative: inPlace(name, Path) }))
+    it(`records a running service's ${form} path without a restart, once all managers know directories`, () => {
+      const world = found(worldWith([given], sticky, 2));
+      const [task] = world.running('app');
+      assert.equal(world.volume(name), undefined);
+      world.setFeatureVersion(3).run();
+      assert.deepEqual([world.volume(name)?.Path, world.volume(name)?.NodeID], [Path, 'n1']);
+      assert.deepEqual(world.running('app'), [task]);
+    });
+
+  it('lets the service, its pin and its companions follow the directory, whichever node their specs name', () => {
+    const world = worldWith([bind(Path), mount('shop_jobs')], {});
+    world.add('worker', [mount('shop_jobs')], { Labels: ofProject, TaskTemplate: on('n1') });
+    world.add('cron', [bind(Path)], { Labels: { ...ofProject, ...sticky }, TaskTemplate: on('n1') }).run();
+    found(world).assign(name, 'n2').assign('shop_jobs', 'n2').run();
+    assert.deepEqual(
+      ['app', 'worker', 'cron'].flatMap((one) => world.nodes(one)),
+      ['n2', 'n2', 'n2'],
+    );
+    assert.equal(world.volume('slot:cron.1')?.NodeID, 'n2');
+    const ids = () => world.running('app').map(({ ID }) => ID);
+    const before = ids();
+    // A deploy, and its rollback.
+    for (const node of ['n2', 'n1'])
+      world
+        .updateService('app', (spec) => ({ ...spec, TaskTemplate: { ...spec.TaskTemplate, ...on(node) } }))
+        .run();
+    assert.deepEqual(ids(), before);
+  });
+
+  it('leaves the bind mounts of other services, and those that run anywhere, as they are', () => {
+    assert.equal(found(worldWith([bind(Path)], { 'shoal.volume.sticky': 'false' })).volume(name), undefined);
+    const world = new VolumeWorld(3).add('app', [bind(Path)], {
+      Labels: labelsOf('shop'),
+      TaskTemplate: on('n1'),
+    });
+    assert.equal(found(world.run()).volume(name), undefined);
+  });
+
+  it('keeps the volumes that are mounted with a path out of a drain, with and without a record', () => {
+    const world = worldWith([bind(Path), mount('shop_db')], {})
+      .add('other', [mount('own')], { TaskTemplate: on('n1') })
+      .run();
+    assert.match(stays(world, 'shop_db'), /service app uses \/srv\/data of that node/);
+    assert.match(stays(found(world), 'shop_db'), /does not move the directory \/srv\/data/);
+    assert.equal(stays(world, 'own'), '');
+  });
+
+  it('refuses to move a directory away from a file of its service, or from a directory around it', () => {
+    const refusal = (world: VolumeWorld, node: string) =>
+      refusalOfNewDirectories(world.store, [world.volume(name)!], node as NodeId) ?? '';
+    const withFile = found(worldWith([bind(Path), bind('/srv/app.db')]));
+    assert.match(refusal(withFile, 'n2'), /service app also uses \/srv\/app.db on node n1/);
+    const nested = worldWith([bind(Path), bind('/srv')]);
+    nested.has('n1', { Name: name, Path }, { Name: directoryName('shop', '/srv'), Path: '/srv' }).run();
+    assert.match(refusal(nested, 'n2'), /overlap/);
+    assert.deepEqual([refusal(withFile, 'n1'), refusal(nested, 'n1')], ['', '']);
+  });
+
+  describe('backup schedules', () => {
+    const daily = { ...sticky, 'shoal.backup': '@daily' };
+    function unsaved(world: VolumeWorld, now?: number): string[] {
+      const object = world.store.cluster()!;
+      const Labels = { 'shoal.backup.target': '/mnt/backups', 'shoal.backup.secret': 'backup' };
+      world.apply([
+        { op: 'update', kind: 'cluster', object: { ...object, Spec: { ...object.Spec, Labels } } },
+      ]);
+      const [service] = world.store.list('service');
+      return unsavedData(world.store, service!, now).map(({ Message }) => Message.replace(/, so it.*/, ''));
+    }
+
+    it('save a directory unless it is excluded', () => {
+      const world = found(worldWith([bind(Path)], daily));
+      assert.deepEqual(
+        [unsaved(world), backupServiceOf(world.store, world.volume(name)!)?.Spec.Name],
+        [[], 'app'],
+      );
+      const other = found(worldWith([bind(Path)], { ...daily, 'shoal.backup.exclude': `${Path}/` }));
+      assert.deepEqual([unsaved(other), backupServiceOf(other.store, other.volume(name)!)], [[], undefined]);
+    });
+
+    it('name each place that they leave out', () => {
+      const nfs = mount('share', {
+        VolumeOptions: { DriverConfig: { Name: 'local', Options: { type: 'nfs' } } },
+      });
+      const mounts = [
+        inPlace(name, '/srv', 'app.db'),
+        nfs,
+        mount('', { Target: '/cache' }),
+        bind('/etc/localtime'),
+        bind('/srv/log'),
+      ];
+      const world = worldWith(mounts, daily);
+      const known = [
+        '/srv/app.db is a single file',
+        'volume share has a driver or a network server',
+        'the volume at /cache has no name',
+      ];
+      assert.deepEqual(unsaved(world), known);
+      assert.match(unsaved(world, world.now + 60_000)[3]!, /^\/srv\/log is a single file, or/);
+    });
+
+    it('name a directory that an older manager or node keeps them from saving', () => {
+      assert.match(
+        unsaved(worldWith([bind(Path)], daily, 2)).join(),
+        /a manager runs a release before 0.4.0/,
+      );
+      const world = worldWith([bind(Path)], daily);
+      world.setNode('n1', { Description: { Engine: { Labels: { [capabilitiesLabel]: 'volumes' } } } });
+      assert.match(unsaved(world).join(), /on node n1, which runs a stock engine or a shoald before 0.4.0/);
+    });
+  });
+
+  it('drains a node without the pin of a removed project, and moves that pin only by force', async () => {
+    const cluster = await TransferCluster.start();
+    try {
+      const { world } = cluster;
+      world.assign('slot:shop_app.1', 'n1');
+      const pin = world.volume('slot:shop_app.1')!;
+      world.apply([
+        { op: 'update', kind: 'volume', object: { ...pin, Spec: { ...pin.Spec, Labels: labelsOf('shop') } } },
+      ]);
+      const { status, stderr } = await cluster.shoal('node', 'drain', '--move-volumes', 'n1');
+      assert.match(stderr, /Volume slot:shop_app.1 stays on node n1, because stack shop may need it again/);
+      assert.deepEqual([status, world.volume(pin.Spec.Name)?.NodeID], [0, 'n1']);
+      assert.notEqual(cluster.volume.NodeID, 'n1');
+      const move = (Force: boolean) =>
+        cluster.client.post(`/swarm/volumes/${pin.Spec.Name}/move`, { Node: 'n2', Force });
+      await assert.rejects(move(false), /stays on node n1.*add --force/);
+      await move(true);
+    } finally {
+      await cluster.close();
+    }
+  });
+
+  it('needs the grant bind-mounts and the name of each directory', async () => {
+    const stacks = await TwoStacks.start();
+    try {
+      const cluster = new TestVolumes(stacks.local);
+      for (const one of [name, 'shop_db']) cluster.record(one, 'h1', 'shop');
+      cluster.changeVolume(name, { Path });
+      const Labels = { ...labelsOf('shop'), ...ofProject };
+      await succeeds(
+        stacks.local.post(
+          '/services/create',
+          mountingSpec('shop_app', [bind(Path), volumeMount('shop_db')], { Labels }),
+        ),
+      );
+      const shop = await stacks.user({ Stacks: ['shop'] });
+      const body = { Node: 'h2', With: [name] };
+      const gone = directoryName('shop', '/gone');
+      const answers = [
+        ...['backup', 'restore', 'import', 'export', 'move', 'assign'].map((verb) =>
+          shop.post(`/swarm/volumes/${name}/${verb}`, {}),
+        ),
+        shop.post(`/swarm/volumes/${gone}/restore`, { As: 'shop_copy' }),
+        shop.post('/swarm/volumes/shop_db/move', body),
+        shop.post(
+          '/services/create',
+          mountingSpec('shop_spy', [volumeMount(gone)], { Labels: labelsOf('shop') }),
+        ),
+      ];
+      for (const { status, text } of await Promise.all(answers))
+        assert.deepEqual([status, text.includes('--grant-add bind-mounts')], [403, true], text);
+      const unnamed = await stacks.local.post('/swarm/volumes/shop_db/move', { Node: 'h2' });
+      assert.ok(unnamed.text.includes(`Add --with ${name}`), unnamed.text);
+      assert.match(
+        (await stacks.local.post(`/swarm/volumes/${gone}/assign`, { Node: 'h2', Empty: true })).text,
+        /has no record of it/,
+      );
+    } finally {
+      await stacks.close();
+    }
+  });
+});
