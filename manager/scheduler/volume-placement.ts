@@ -14,7 +14,7 @@ import type { Change } from '../model/change.ts';
 import { canStore } from '../model/feature-version.ts';
 import type { View } from '../model/view.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
-import { isRemovedCopy } from '../model/volumes/copies.ts';
+import { isRemovedCopy, reportsVolumes } from '../model/volumes/copies.ts';
 import { candidatesFor, locate, type VolumeLocation } from '../model/volumes/location.ts';
 import { newVolume } from '../model/volumes/records.ts';
 import { boundUsersOf, namesPlacedWith } from '../model/volumes/users.ts';
@@ -81,21 +81,22 @@ export function removedData({ view, task, spec }: PlacementRequest): NodeFilter 
   const mounts = volumeMountsOf(spec, task.ServiceID);
   if (mounts.length === 0 || view.count('removedVolume') === 0) return undefined;
   if (serviceOption(spec.Labels, 'volume.sticky') === false) return undefined;
-  const namesOn = ({ node }: NodeEntry) =>
-    mounts
-      .map(({ nameIn }) => nameIn(task.Slot ?? node.ID))
-      .filter((name) => isRemovedCopy(view, node, name));
+  const obstacles = ({ node }: NodeEntry) =>
+    mounts.flatMap(({ nameIn }) => removedDataOn(view, node, nameIn(task.Slot ?? node.ID)) ?? []);
   return {
     // Its result depends on the names of volumes, which the key of static filters lacks.
     isStatic: false,
-    passes: (entry) => namesOn(entry).length === 0,
-    explain: (failed) =>
-      failed.flatMap((entry) => {
-        const node = nodeName(entry.node);
-        return namesOn(entry).map(
-          (name) =>
-            `node ${node} still has data of the removed volume ${name}: delete it with "shoal volume rm --node ${node} ${name}", or use it again with "shoal volume assign ${name} ${node}"`,
-        );
-      }),
+    passes: (entry) => obstacles(entry).length === 0,
+    explain: (failed) => failed.flatMap(obstacles),
   };
+}
+
+function removedDataOn(view: View, node: ClusterNode, name: string): string | undefined {
+  const host = nodeName(node);
+  if (isRemovedCopy(view, node, name))
+    return `node ${host} still has data of the removed volume ${name}: delete it with "shoal volume rm --node ${host} ${name}", or use it again with "shoal volume assign ${name} ${host}"`;
+  if (node.Volumes || !reportsVolumes(node)) return undefined;
+  // A machine that joins again is ready before the managers know its volumes.
+  const isNew = view.find('removedVolume', 'name', name).some(({ CreatedAt }) => CreatedAt < node.CreatedAt);
+  return isNew ? `node ${host} has not reported yet whether it has the removed volume ${name}` : undefined;
 }

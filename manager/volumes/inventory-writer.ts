@@ -56,6 +56,8 @@ export class InventoryWriter {
 
   #isStored(nodeId: NodeId, copies: readonly VolumeCopy[]): boolean {
     const node = this.#options.store.get('node', nodeId);
+    // The scheduler waits for a new node's first inventory then, because the machine may bring a removed volume back.
+    if (node && !node.Volumes && this.#options.store.count('removedVolume') > 0) return false;
     return !node || JSON.stringify(node.Volumes ?? []) === JSON.stringify(copies);
   }
 

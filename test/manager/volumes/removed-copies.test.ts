@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { newRemovedVolume } from '../../../manager/model/volumes/records.ts';
 import type { NodeId, RemovedVolumeId } from '../../../proto/objects/ids.ts';
 import type { VolumeCopy } from '../../../proto/objects/objects.ts';
+import { makeNode } from '../orchestrator/world/objects.ts';
 import { mount, VolumeWorld } from './volume-world.ts';
 
 const on = (node: string) => ({ TaskTemplate: { Placement: { Constraints: [`node.hostname==${node}`] } } });
@@ -59,6 +60,15 @@ describe('copies of a removed volume', () => {
       .add('db', [mount('data')])
       .run();
     assert.match(world.nodes('db').join(), /^n[12]$/);
+  });
+
+  it('waits for the first report of a node that has joined since', () => {
+    const { Description } = world.store.get('node', 'n1' as NodeId)!;
+    const object = makeNode('n4', { Description: { ...Description, Hostname: 'n4' } });
+    world.runFor(1_000).apply([{ op: 'create', kind: 'node', object }]);
+    world.add('db', [mount('data')], on('n4')).run();
+    assert.match(world.wait('db'), /node n4 has not reported yet/);
+    assert.deepEqual(world.has('n4').run().nodes('db'), ['n4']);
   });
 
   it('takes a volume for new data when its node had deleted the copy before', () => {

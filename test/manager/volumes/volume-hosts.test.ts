@@ -5,7 +5,7 @@ import type { VolumeHandlers } from '../../../agent/volumes/handler-types.ts';
 import { volumeHandlers } from '../../../agent/volumes/handlers.ts';
 import { LocalVolumes } from '../../../agent/volumes/local-volumes.ts';
 import { VolumeStream, type VolumeStreamOptions } from '../../../agent/volumes/volume-stream.ts';
-import { newVolume } from '../../../manager/model/volumes/records.ts';
+import { newRemovedVolume, newVolume } from '../../../manager/model/volumes/records.ts';
 import { VolumeHosts } from '../../../manager/volumes/volume-hosts.ts';
 import type { VolumeOrder } from '../../../proto/generated/shoal/v1/VolumeOrder.ts';
 import { asId, type NodeId, type VolumeId } from '../../../proto/objects/ids.ts';
@@ -77,6 +77,19 @@ describe('volumes of nodes: inventories', () => {
     await clock.run(1_000);
     assert.deepEqual([bed.proposals.length, reported()], [1, [{ Name: 'data' }]]);
     await engine.volumes.remove('data');
+    await clock.run(1_000);
+    assert.deepEqual(reported(), []);
+  });
+
+  it('stores an empty first inventory once a volume was removed, because the scheduler waits for it', async () => {
+    const { bed, clock, connect, reported } = await linked();
+    bed.commit({ op: 'merge', kind: 'cluster', id: bed.store.cluster()!.ID, fields: { FeatureVersion: 3 } });
+    bed.commit({
+      op: 'create',
+      kind: 'removedVolume',
+      object: newRemovedVolume(asId('r1'), 'data', undefined, []),
+    });
+    connect();
     await clock.run(1_000);
     assert.deepEqual(reported(), []);
   });
