@@ -41,6 +41,7 @@ import type {
 } from './raft/raft-node.ts';
 import { raftOptionsOf } from './raft-options.ts';
 import { Store } from './store/store.ts';
+import { volumeAdviser } from './volumes/volume-advice.ts';
 
 /** The options that a manager passes on to the leader's components. */
 type LeaderSettings = Omit<LeaderOptions, 'store' | 'raft' | 'propose' | 'selfNodeId' | 'sealedBackup'>;
@@ -113,7 +114,7 @@ export class Manager {
       log,
       authority: options.authority,
     });
-    this.problems = new ProblemList(store, clock);
+    this.problems = new ProblemList(store, clock, volumeAdviser);
     this.#keySealer = new KeySealer(options, store, raft);
     const propose = (changes: readonly Change[]) => this.#proposeAsLeader(changes);
     const sealedBackup = (key: string) => this.sealedBackup(key);

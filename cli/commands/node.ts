@@ -4,6 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../proto/api/conflict-retry.ts';
 import type { Info, ListedNode, SwarmInfo } from '../../proto/api/docker.ts';
+import type { ListedImage } from '../../proto/api/images.ts';
 import {
   daemonVersionLabel,
   dataPlaneLabel,
@@ -351,13 +352,18 @@ function addRoles(node: Command, context: Context): void {
   }
 }
 
+/** The leader delays a demotion only while it can fetch layers from that manager which no other one has. */
 async function noteLayers(context: Context, name: string): Promise<void> {
+  const client = context.client();
   // Older managers keep no images, and the demoted one may have stopped answering.
-  const images = await context
-    .client()
-    .get<unknown[]>('/swarm/images')
-    .catch(() => []);
-  if (images.length > 0) printNote(`${name} stays a manager until another one has the layers of all images.`);
+  const node = await client.get<ListedNode>(nodePath(name)).catch(() => undefined);
+  if (node?.ManagerStatus?.Reachability !== 'reachable') return;
+  const images = await client.get<ListedImage[]>('/swarm/images', { copies: 'true' }).catch(() => []);
+  const single = images.find(({ Copies }) => Copies?.Complete === 1 && Copies.Incomplete > 0);
+  if (single)
+    printNote(
+      `Only one manager has all layers of image ${single.Name}. If that is ${name}, it stays a manager until another one has fetched them.`,
+    );
 }
 
 async function replaceManager(context: Context, names: readonly string[], manager: string): Promise<void> {

@@ -15,7 +15,6 @@ import { advised } from '../../proto/problems/remedies.ts';
 import { oldCopyKeptMs, oldCopyName, timeOfOldCopy } from '../../proto/volumes/copy-names.ts';
 import { stackOfVolume } from './access/ownership.ts';
 import type { View } from './view.ts';
-import { choiceAdvice, volumeAdvice } from './volume-advice.ts';
 import { claimsOfTask, volumeNamed } from './volumes/claims.ts';
 import { copyOn, damageOf, mayHoldData, ownerName, reportsVolumes } from './volumes/copies.ts';
 import { candidatesFor } from './volumes/location.ts';
@@ -36,8 +35,8 @@ export function volumesWithProblems(view: View) {
     ...view.list('volume').map((one) => ({ Name: one.Spec.Name, NodeID: one.NodeID, ...stateOf(view, one) })),
     ...ambiguousNames(view).map((name) => ({ ...ambiguousVolume(view, name), NodeID: undefined })),
   ];
-  return all.flatMap(({ Name, NodeID, Problem }) =>
-    Problem ? [{ name: Name, problem: Problem, node: view.get('node', NodeID) }] : [],
+  return all.flatMap(({ Name, NodeID, State, Problem }) =>
+    Problem ? [{ name: Name, state: State, cause: Problem.Message, node: view.get('node', NodeID) }] : [],
   );
 }
 
@@ -78,10 +77,7 @@ export function inspectedVolume(view: View, name: string): InspectedVolume | und
 function stateOf(view: View, volume: Volume): Pick<ListedVolume, 'State' | 'Problem'> {
   const node = view.get('node', volume.NodeID);
   const [name, owner] = [volume.Spec.Name, ownerName(view, volume)];
-  const failing = (State: VolumeState, Message: string) => ({
-    State,
-    Problem: { Message, ...advised(volumeAdvice(view, volume, State, oldCopiesOf(view, name))) },
-  });
+  const failing = (State: VolumeState, Message: string) => ({ State, Problem: problemWith(Message) });
   if (!node) {
     // The record was made with the node's removal, and the volume may never have belonged to a service.
     if (!volume.Seen && !isSlotPin(name) && listedUsers(view, name).length === 0)
@@ -103,6 +99,11 @@ function stateOf(view: View, volume: Volume): Pick<ListedVolume, 'State' | 'Prob
   return failing(State, `it is on node ${owner}, which is drained, so its tasks can't start`);
 }
 
+/** The list of problems has the remedies, and the API adds them from there. */
+function problemWith(Message: string) {
+  return { Message, ...advised([]) };
+}
+
 /** The names without a record for which tasks wait because several nodes have data. */
 function ambiguousNames(view: View): string[] {
   const claimed = view
@@ -121,10 +122,9 @@ function ambiguousVolume(view: View, name: string): ListedVolume {
     .map((id) => nodeName(view.get('node', id)!))
     .sort()
     .join(', ');
-  const Problem = {
-    Message: `nodes ${nodes} each have a volume of this name, and its tasks wait until one is chosen`,
-    ...advised(choiceAdvice(view, name)),
-  };
+  const Problem = problemWith(
+    `nodes ${nodes} each have a volume of this name, and its tasks wait until one is chosen`,
+  );
   return { ...withoutRecord(view, name), State: 'ambiguous', Problem };
 }
 

@@ -9,7 +9,7 @@ import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
 import { runInSlices } from '../event-loop/time-slicing.ts';
 import type { Commit, StoreEvent } from '../model/store-event.ts';
 import type { View } from '../model/view.ts';
-import { problemsOf } from './problems.ts';
+import { problemsOf, type VolumeAdviser } from './problems.ts';
 import { isSettled } from './service-problems.ts';
 
 /** Without a commit, the list is reused for this long. */
@@ -21,15 +21,17 @@ const refreshShare = 0.002;
 export class ProblemList {
   readonly #view: View;
   readonly #clock: Clock;
+  readonly #adviser: VolumeAdviser | undefined;
   /** Undefined: all services. */
   #unsettled: Set<ServiceId> | undefined;
   #last: { readonly problems: readonly Problem[]; readonly index: number; readonly atMs: number } | undefined;
   #timer: Timer | undefined;
   #isStopped = false;
 
-  constructor(view: View, clock: Clock) {
+  constructor(view: View, clock: Clock, adviser?: VolumeAdviser) {
     this.#view = view;
     this.#clock = clock;
+    this.#adviser = adviser;
   }
 
   list(): readonly Problem[] {
@@ -40,7 +42,7 @@ export class ProblemList {
     const now = this.#clock.now();
     const services = [...this.#candidates()].flatMap((id) => this.#view.get('service', id) ?? []);
     services.sort((left, right) => left.Spec.Name.localeCompare(right.Spec.Name));
-    const problems = problemsOf(this.#view, now, services, this.#last?.problems);
+    const problems = problemsOf(this.#view, now, services, this.#last?.problems, this.#adviser);
     this.#last = { problems, index, atMs };
     return problems;
   }

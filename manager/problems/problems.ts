@@ -2,7 +2,8 @@
  * The list of problems. In: the store and the time. Out: what is wrong, each with its object, cause, start and
  * remedies. `doctor`, `why`, the dashboard, metrics and notifications all show this list. Pure.
  */
-import type { Problem } from '../../proto/api/problems.ts';
+import type { Problem, Remedy } from '../../proto/api/problems.ts';
+import type { VolumeState } from '../../proto/api/volumes.ts';
 import type { Service } from '../../proto/objects/objects.ts';
 import { problemOf } from '../../proto/problems/problem.ts';
 import { serviceObject, sharedProblems } from '../../proto/problems/shared-rules.ts';
@@ -16,6 +17,9 @@ import { backupProblems, scheduleProblems, volumeObject } from './backup-problem
 import { routeProblems } from './route-problems.ts';
 import { serviceProblems } from './service-problems.ts';
 
+/** The remedies for volumes depend on the scheduler, so they are passed in. One call serves one list. */
+export type VolumeAdviser = (view: View) => (name: string, state: VolumeState) => Remedy[];
+
 /**
  * The most likely causes of other problems come first. `unsettled`: the services whose tasks have to be examined.
  * `before`: the list of a moment ago.
@@ -25,6 +29,7 @@ export function problemsOf(
   now: number,
   unsettled = view.list('service'),
   before: readonly Problem[] = [],
+  adviser?: VolumeAdviser,
 ): Problem[] {
   const lacking = new Set(
     before
@@ -43,7 +48,7 @@ export function problemsOf(
   };
   const all = [
     ...sharedProblems(examined, now),
-    ...volumeProblems(view, now),
+    ...volumeProblems(view, now, adviser),
     ...unsettled.flatMap((service) => serviceProblems(view, service, now, lacking.has(service.ID))),
     ...routeProblems(view, now),
     ...backupStatuses(view, now).flatMap(backupProblems),
@@ -59,11 +64,14 @@ function numbered(problems: readonly Problem[]): Problem[] {
   return problems.map((problem, at) => (at === 0 ? problem : { ...problem, ID: `${problem.ID}/${at + 1}` }));
 }
 
-function volumeProblems(view: View, now: number): Problem[] {
-  return volumesWithProblems(view).map(({ name, problem, node }) =>
+function volumeProblems(view: View, now: number, adviser: VolumeAdviser | undefined): Problem[] {
+  const found = volumesWithProblems(view);
+  if (found.length === 0) return [];
+  const adviceFor = adviser?.(view);
+  return found.map(({ name, state, cause, node }) =>
     problemOf(volumeObject(name), 'volume', {
-      Cause: problem.Message,
-      Advice: problem.Advice,
+      Cause: cause,
+      Advice: adviceFor?.(name, state) ?? [],
       sinceMs: node?.Private.DownSince ?? now,
     }),
   );

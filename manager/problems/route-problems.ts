@@ -16,6 +16,7 @@ import {
   replaceCertificateCommand,
   routeNodes,
 } from '../model/routes/route-listing.ts';
+import { whyCannotServeRoutes } from '../model/routes/route-servers.ts';
 import type { View } from '../model/view.ts';
 
 /** How long a node may take to start HAProxy. */
@@ -38,8 +39,8 @@ export function routeProblems(view: View, now: number): Problem[] {
   });
   const faults = [...refusedHosts(view, servers, now), ...certificateFaults(view, now)];
   return [
-    ...unservedProblems(servers, now),
-    ...servers.flatMap(serverProblems),
+    ...unservedProblems(view, servers, [...named.values()], now),
+    ...servers.flatMap((server) => serverProblems(server, servers.length > 1)),
     ...[...groupBy(faults, ({ service, topic }) => `${service.ID} ${topic}`).values()].map(hostProblem),
   ];
 }
@@ -49,33 +50,63 @@ interface Server extends RouteNode, NamedNode {
   readonly isNew: boolean;
 }
 
-function unservedProblems(servers: readonly Server[], sinceMs: number): Problem[] {
+function unservedProblems(
+  view: View,
+  servers: readonly Server[],
+  nodes: readonly NamedNode[],
+  sinceMs: number,
+): Problem[] {
   if (servers.some(({ State, isNew }) => State === 'serving' || isNew)) return [];
   const [first] = servers;
   const reason = first
     ? `${first.name}${servers.length > 1 ? ', for example' : ''}: ${first.Problems[0]?.Message ?? 'HAProxy has not started'}`
     : `all nodes have the label ${servesRoutesLabel}=false`;
+  const other = nodes.find(
+    ({ node: { ID, Status } }) =>
+      Status.State === 'ready' &&
+      !servers.some((one) => one.ID === ID) &&
+      !whyCannotServeRoutes(view, view.get('node', ID)!),
+  );
   return [
     problemOf(theCluster, 'route', {
       Cause: `no node serves routes (${reason})`,
       Advice: [
         ...(first ? [readOnly('to see the reason for each node', 'shoal route ls')] : []),
-        { Text: `to choose another node: shoal node update --label-add ${servesRoutesLabel}=true NODE` },
+        ...(other
+          ? [
+              {
+                Text: `to serve them on ${other.name}, to which their host names must then point`,
+                Command: `shoal node update --label-add ${servesRoutesLabel}=true ${other.reference}`,
+              },
+            ]
+          : []),
       ],
       sinceMs,
     }),
   ];
 }
 
-function serverProblems({ node, name, reference, State, Problems, sinceMs, isNew }: Server): Problem[] {
+/** Agents send a remedy as one text, which is a command or a sentence. Only plain words pass for a command. */
+function reportedRemedy(text: string, host?: string): Remedy {
+  if (/^shoal service update [\w ./=*-]+$/.test(text)) return { Text: 'to end the conflict', Command: text };
+  if (host && /^apt-get install [\w-]+$/.test(text))
+    return { Text: 'to install it', Command: text, Host: host };
+  // The managers know whether there are other nodes, and offer that as a remedy of its own.
+  return {
+    Text: `${host ? `on ${host}: ` : ''}${text.replace(/, or serve routes on other nodes only: .*/, '')}`,
+  };
+}
+
+function serverProblems(
+  { node, name, reference, State, Problems, sinceMs, isNew }: Server,
+  hasOthers: boolean,
+): Problem[] {
   const found = (Cause: string, Advice: Remedy[], startMs = sinceMs) =>
     problemOf({ Type: 'node', ID: node.ID, Name: name }, 'route', { Cause, Advice, sinceMs: startMs });
   const exclude = {
     Text: 'if it need not serve routes',
     Command: `shoal node update --label-add ${servesRoutesLabel}=false ${reference}`,
   };
-  const placed = (remedy: string) =>
-    remedy.startsWith('shoal ') ? remedy : `on ${name}: ${remedy.replace(/ NODE$/, ` ${reference}`)}`;
   // A node that is down is listed already.
   if (node.Status.State !== 'ready' || isNew) return [];
   if (State === 'starting')
@@ -95,8 +126,8 @@ function serverProblems({ node, name, reference, State, Problems, sinceMs, isNew
       found(
         State === 'serving' ? Message : `it does not serve routes: ${Message}`,
         [
-          ...(Remedy ? [{ Text: placed(Remedy) }] : []),
-          ...(State === 'serving' || Remedy?.includes(servesRoutesLabel) ? [] : [exclude]),
+          ...(Remedy ? [reportedRemedy(Remedy, nodeName(node))] : []),
+          ...(State === 'serving' || !hasOthers ? [] : [exclude]),
         ],
         Date.parse(Since),
       ),
@@ -149,7 +180,7 @@ function refusedHosts(view: View, servers: readonly Server[], now: number): Host
       host,
       rank: 0,
       cause: (hosts) => `${hosts} on ${nodes}: ${Message}`,
-      Advice: Remedy ? [{ Text: Remedy }] : [],
+      Advice: Remedy ? [reportedRemedy(Remedy.replace(/ SERVICE$/, ` ${service.Spec.Name}`))] : [],
       sinceMs: Date.parse(Since),
       isPlanned: Service !== undefined && now - Date.parse(Since) < listenMs,
     }));

@@ -12,6 +12,8 @@ import { isRollingOut } from '../model/services/update-progress.ts';
 import { isRecent } from '../model/stored-time.ts';
 import { explainLimit, reasonOf } from '../model/task-reason.ts';
 import type { View } from '../model/view.ts';
+import { listedVolume } from '../model/volume-descriptions.ts';
+import { claimsOfSlot, volumeNamed } from '../model/volumes/claims.ts';
 import {
   isStartingAsAsked,
   lackingSince,
@@ -119,15 +121,15 @@ function isPeriodic({ service }: Scene, { failures }: SlotState): boolean {
 
 function crashLoop(scene: Scene): Found | undefined {
   const looping = scene.slots.filter((slot) => isLooping(scene, slot) && !isPeriodic(scene, slot));
-  const failures = earliest(looping, (slot) => slot.failures!.Since)?.failures;
-  if (!failures) return undefined;
-  const { Count, Since, Last } = failures;
+  const slot = earliest(looping, ({ failures }) => failures!.Since);
+  if (!slot) return undefined;
+  const { Count, Since, Last } = slot.failures!;
   const which = scene.wanted > 1 ? ` of ${looping.length} of its ${scene.wanted} replicas` : '';
   const after = Last.RanMs >= 1_000 ? ` after ${formatDurationMs(Last.RanMs)}` : '';
   return {
     kind: 'crash-loop',
     Cause: `crash loop${which}: ${Count} tasks in a row have ended, the last one${after} with: ${Last.Text}`,
-    Advice: [logRemedy(scene.name), ...wayBack(scene)],
+    Advice: [logRemedy(scene.name), ...wayBack(scene, slot)],
     sinceMs: Since,
     TaskID: Last.ID,
   };
@@ -137,9 +139,27 @@ function logRemedy(name: string): Remedy {
   return whyRemedy(name, 'to see its last log lines');
 }
 
-function wayBack({ service, name }: Scene): Remedy[] {
-  const canGoBack = service.PreviousSpec && service.UpdateStatus?.State.startsWith('rollback') === false;
-  if (!canGoBack) return [];
+/** Whether the last update can be the reason why `slot` has no running task, or why the update waits. */
+function mayBeDueToUpdate({ view, service }: Scene, slot: SlotState | undefined): boolean {
+  const { PreviousSpec, UpdateStatus } = service;
+  if (!PreviousSpec || !UpdateStatus || UpdateStatus.State.startsWith('rollback')) return false;
+  if (!slot) return true;
+  const { task, failures } = slot;
+  if (lostSince(view, task.NodeID) !== undefined) return false;
+  const isUnusable = (name: string) => {
+    const volume = volumeNamed(view, name);
+    return volume && (volume.Operation?.StopsUsers || listedVolume(view, volume).Problem);
+  };
+  if (claimsOfSlot(view, task, PreviousSpec).some(isUnusable)) return false;
+  if (UpdateStatus.State !== 'completed') return true;
+  // The new version has run, so it is suspect only if its tasks began to fail soon.
+  const isFailing = failures !== undefined && (endedByItself(task) || !task.Status.Err);
+  return isFailing && failures.Since - Date.parse(UpdateStatus.CompletedAt ?? '') < stableRunMs;
+}
+
+function wayBack(scene: Scene, slot: SlotState | undefined): Remedy[] {
+  if (!mayBeDueToUpdate(scene, slot)) return [];
+  const { service, name } = scene;
   // After a rollback of the service alone, its next deploy would use the new version again.
   const before = service.PreviousSpec!.TaskTemplate.ContainerSpec.Configs ?? [];
   const rotated = service.Spec.TaskTemplate.ContainerSpec.Configs?.find(({ ConfigID, ConfigName }) =>
@@ -245,7 +265,7 @@ function missingReplicas(scene: Scene, isListed: boolean): Found | undefined {
   return {
     kind: lacksAddress(view, task) ? 'addresses-exhausted' : 'missing-replicas',
     Cause: `${countOf(scene)}: ${reasonOfSlot(view, slot, now)}`,
-    Advice: [whyRemedy(name), ...(unexpected.length > 0 ? wayBack(scene) : [])],
+    Advice: [whyRemedy(name), ...(unexpected.length > 0 ? wayBack(scene, slot) : [])],
     sinceMs: slot.emptySinceMs,
     isPlanned: unexpected.length === 0,
     ...(unexpected.length === 0 && isPeriodic(scene, slot) && { topic: 'exited' }),
@@ -302,10 +322,10 @@ function waitingUpdate(scene: Scene): Problem | undefined {
   const { view, service, name, now } = scene;
   if (!isRollingOut(service)) return undefined;
   const { State, StartedAt = '' } = service.UpdateStatus!;
-  const stuck = (reason: string, sinceMs: number) =>
+  const stuck = (reason: string, sinceMs: number, slot?: SlotState) =>
     problemOf(serviceObject(service), 'update-stuck', {
       Cause: `its ${State === 'updating' ? 'update' : 'rollback'} can’t continue: ${reason}`,
-      Advice: [whyRemedy(name), ...wayBack(scene)],
+      Advice: [whyRemedy(name), ...wayBack(scene, slot)],
       sinceMs,
     });
   const waitsSince = ({ task, failures }: SlotState) => failures?.Since ?? Date.parse(task.CreatedAt);
@@ -314,7 +334,7 @@ function waitingUpdate(scene: Scene): Problem | undefined {
     return !isRecent(waitsSince(slot), graceMs, now) && !isStartingAsAsked(view, slot.task, now);
   });
   const slot = earliest(waiting, waitsSince);
-  if (slot) return stuck(reasonOfSlot(view, slot, now), waitsSince(slot));
+  if (slot) return stuck(reasonOfSlot(view, slot, now), waitsSince(slot), slot);
   const [dependency] = unmetDependencies(view, service, true);
   // The dependency may be starting in the same deploy. How long it has been missing is not known.
   const isLate = !isRecent(Date.parse(StartedAt), longestStartMs, now);

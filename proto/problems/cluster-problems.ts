@@ -8,14 +8,27 @@ import { changedAtMs, problemOf, someOf, theCluster } from './problem.ts';
 import { readOnly } from './remedies.ts';
 
 export function clusterProblems(nodes: readonly NamedNode[], nowMs: number): Problem[] {
-  const spare = nodes.filter(
-    ({ node }) => node.Spec.Role === 'worker' && node.Status.State === 'ready' && isOurs(node),
-  );
+  const [oldest = ''] = nodes
+    .filter(({ node }) => node.Spec.Role === 'manager')
+    .map(versionOf)
+    .sort(compareVersions);
+  // The managers may refuse to promote a node that is older than all of them.
+  const spare = nodes
+    .filter(({ node }) => node.Spec.Role === 'worker' && node.Status.State === 'ready' && isOurs(node))
+    .filter((one) => compareVersions(versionOf(one), oldest) >= 0);
   return [
     ...quorumProblems(nodes, spare),
     ...managerCountProblems(nodes, spare, nowMs),
     ...versionProblems(nodes, nowMs),
   ];
+}
+
+function versionOf({ node }: NamedNode): string {
+  return node.Description.Engine.Labels?.[daemonVersionLabel] ?? '0.1.0';
+}
+
+function compareVersions(one: string, other: string): number {
+  return one.localeCompare(other, 'en', { numeric: true });
 }
 
 function isUnreachable({ node }: NamedNode): boolean {
@@ -29,15 +42,18 @@ function quorumProblems(nodes: readonly NamedNode[], spare: readonly NamedNode[]
   const quorum = Math.floor(members.length / 2) + 1;
   if (!first || members.length - lost.length > quorum) return [];
   const names = someOf(lost.map(({ name }) => name));
-  const replace = spare[0]
-    ? {
-        Text: `to replace ${first.name}`,
-        Command: `shoal node promote ${spare[0].reference} --demote ${first.reference}`,
-      }
-    : {
-        Text: `if ${first.name} is gone, demote it and then add another manager`,
-        Command: `shoal node demote ${first.reference}`,
-      };
+  const successor = nodes.find(({ node }) => node.Private?.Replaces === first.node.ID);
+  const replace = successor
+    ? { Text: `${successor.name} replaces ${first.name} as soon as it has caught up` }
+    : spare[0]
+      ? {
+          Text: `to replace ${first.name}`,
+          Command: `shoal node promote ${spare[0].reference} --demote ${first.reference}`,
+        }
+      : {
+          Text: `if ${first.name} is gone, demote it and then add another manager`,
+          Command: `shoal node demote ${first.reference}`,
+        };
   return [
     problemOf(theCluster, 'quorum-at-risk', {
       Cause: `the next lost manager ends the quorum: ${names} can’t be reached, and ${quorum} of the ${members.length} managers are needed for any change`,
@@ -88,7 +104,7 @@ function moreManagers(what: string, count: number, spare: readonly NamedNode[]):
 
 function versionProblems(nodes: readonly NamedNode[], sinceMs: number): Problem[] {
   const ours = nodes.filter(({ node }) => isOurs(node));
-  const versions = groupBy(ours, ({ node }) => node.Description.Engine.Labels[daemonVersionLabel] ?? '0.1.0');
+  const versions = groupBy(ours, versionOf);
   if (versions.size < 2) return [];
   const list = [...versions].map(
     ([version, some]) => `${version} on ${someOf(some.map(({ name }) => name))}`,

@@ -20,9 +20,14 @@ export function namedNodes(nodes: readonly ExaminedNode[]): NamedNode[] {
   const byName = groupBy(nodes, nodeName);
   return nodes.map((node) => {
     const name = nodeName(node);
-    if (byName.get(name)!.length === 1) return { node, name, reference: name };
+    if (byName.get(name)!.length === 1) return { node, name, reference: isPlainWord(name) ? name : node.ID };
     return { node, name: `${name} (${node.ID})`, reference: node.ID };
   });
+}
+
+/** A node chooses its own name, and users paste commands into a shell. */
+function isPlainWord(name: string): boolean {
+  return /^\w[\w.-]*$/.test(name);
 }
 
 /** Whether it runs shoald, and is no stock engine. */

@@ -1,5 +1,6 @@
 /** Makes remedies, and writes them as text. Pure. */
 import type { Advised, Remedy } from '../api/problems.ts';
+import { duration } from '../syntax/duration.ts';
 
 export function advised(Advice: readonly Remedy[]): Advised {
   return { Advice, Remedies: Advice.map((remedy) => remedyLine(remedy)) };
@@ -17,17 +18,12 @@ export function readOnly(Text: string, Command: string, Host?: string): Remedy {
 /** All but the command. With `nowMs`, it has the age of the data. */
 export function remedySentence({ Text, Host, DataFrom }: Remedy, nowMs?: number): string {
   const age =
-    DataFrom && nowMs !== undefined ? ` (the data is ${ageText(nowMs - Date.parse(DataFrom))} old)` : '';
+    DataFrom && nowMs !== undefined
+      ? ` (the data is ${duration(nowMs - Date.parse(DataFrom)).toLowerCase()} old)`
+      : '';
   return `${Text}${age}${Host ? `, on ${Host}` : ''}`;
 }
 
 export function remedyLine(remedy: Remedy, nowMs?: number): string {
   return [remedySentence(remedy, nowMs), remedy.Command].filter(Boolean).join(': ');
-}
-
-function ageText(ageMs: number): string {
-  const minutes = Math.floor(ageMs / 60_000);
-  if (minutes < 1) return 'less than a minute';
-  if (minutes < 120) return minutes === 1 ? '1 minute' : `${minutes} minutes`;
-  return minutes < 48 * 60 ? `${Math.floor(minutes / 60)} hours` : `${Math.floor(minutes / (24 * 60))} days`;
 }

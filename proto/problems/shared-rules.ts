@@ -45,7 +45,7 @@ function userProblems({ Name, ExpiresAt }: ExaminedUser, nowMs: number): Problem
     problemOf({ Type: 'user', ID: '', Name }, 'certificate', {
       Cause: `its certificate ${expiryOf(expiresMs - nowMs)}`,
       Advice: [
-        { Text: 'to issue a new certificate', Command: `shoal user renew ${Name}` },
+        { Text: 'to issue a new certificate and revoke the old one', Command: `shoal user renew ${Name}` },
         { Text: 'if it is no longer needed', Command: `shoal user rm ${Name}` },
       ],
       sinceMs: expiresMs - userWarningMs,

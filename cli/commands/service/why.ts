@@ -6,8 +6,8 @@ import type { ServiceWhy, TaskWhy } from '../../../proto/api/services.ts';
 import { adviceOf, remedyLine } from '../../../proto/problems/remedies.ts';
 import type { ListedRoute } from '../../../proto/routes/listing.ts';
 import { messageOf } from '../../../proto/runtime/errors.ts';
-import type { Context } from '../../client/command-context.ts';
-import { findingOf, findingText } from '../../diagnosis/finding.ts';
+import { type Context, filterQuery } from '../../client/command-context.ts';
+import { findingOf, findingText, remedies } from '../../diagnosis/finding.ts';
 import { parseCount } from '../../flags/value-parsers.ts';
 import {
   type Column,
@@ -21,6 +21,7 @@ import {
 import { routeColumns } from '../route/route.ts';
 import { certificateNotes } from '../route/route-notes.ts';
 import { printChoices } from '../volume/volume-notes.ts';
+import { getVolumes } from '../volume/volume-requests.ts';
 import { lastLogLines } from './logs.ts';
 import { addTaskExec } from './task-exec.ts';
 
@@ -63,6 +64,7 @@ export function addServiceWhy(service: Command, context: Context): void {
     if (flags.format === 'json') return printExact(JSON.stringify(why, undefined, 2));
     const { Problems = [] } = why;
     for (const problem of Problems) print(findingText(findingOf(withoutWhy(problem)), context.clock.now()));
+    if (why.Tasks.some(isOpen)) await printVolumeProblems(context, why.Name);
     for (const reason of why.Reasons) print(`${why.Name}: ${reason}`);
     for (const task of why.Tasks.filter(isOpen)) print(headline(task));
     if (why.Tasks.some(isOpen)) await printChoices(context, why.Name);
@@ -74,6 +76,18 @@ export function addServiceWhy(service: Command, context: Context): void {
     process.stdout.write('\n');
     printTimeline(why.Tasks, flags.tail);
   });
+}
+
+async function printVolumeProblems(context: Context, service: string): Promise<void> {
+  // A daemon of 0.2.0 knows no volumes.
+  const volumes = await getVolumes(context.client(), { filters: filterQuery([`service=${service}`]) }).catch(
+    () => [],
+  );
+  for (const { Name, Problem, Users } of volumes) {
+    if (!Problem || !Users.some(({ Service, IsBound }) => Service === service && IsBound)) continue;
+    const finding = { where: `volume ${Name}`, what: Problem.Message, ...remedies(...adviceOf(Problem)) };
+    print(findingText(finding, context.clock.now()));
+  }
 }
 
 function printRoutes(routes: readonly ListedRoute[], problems: readonly Problem[], nowMs: number): void {

@@ -109,10 +109,8 @@ export async function noteVolumesLeft(client: ApiClient, nodeId: string): Promis
   printNote(
     [
       `Warning: these volumes stay recorded on node ${volumes[0]!.Node}, and tasks that use them wait: ${volumes.map(describe).join(', ')}`,
-      'Join that machine to the cluster again, or for each volume:',
-      '  shoal volume restore NAME --node NODE --force   restores a backup',
-      '  shoal volume assign NAME NODE [--empty]         uses the copy on another node, or starts without data',
-      '  shoal volume rm --force NAME                    forgets a volume that no service mounts',
+      'Join that machine to the cluster again. If it is lost, "shoal doctor" shows the ways to continue,',
+      'and "shoal volume rm --force NAME" forgets a volume that no service mounts.',
     ].join('\n'),
   );
 }

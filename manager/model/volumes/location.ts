@@ -68,7 +68,7 @@ function obstacleOf(view: View, name: string): string | undefined {
   if (volume.IsReserved && !volume.Operation && reservationState(view, volume) === 'unused')
     return reasons.release(view, volume);
   const node = view.get('node', volume.NodeID);
-  if (!node) return reasons.ownerRemoved(view, volume);
+  if (!node) return reasons.ownerRemoved(volume);
   const damage = damageOf(view, volume);
   if (damage) return reasons.damaged(view, volume, damage);
   if (node.Status.State === 'down') return undefined;

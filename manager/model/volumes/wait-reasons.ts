@@ -5,7 +5,7 @@ import type { ClusterNode, Task, Volume } from '../../../proto/objects/objects.t
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import type { View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
-import { nodesWithData, ownerName } from './copies.ts';
+import { ownerName } from './copies.ts';
 
 interface Place {
   readonly name: string;
@@ -24,20 +24,16 @@ export function whereabouts(name: string, node: string): string {
     : `volume ${name} is on node ${node}`;
 }
 
-/** The ways to continue when the data of `name` on the node `lostOn` can't be used any more. */
-function waysWithout(view: View, name: string, lostOn: NodeId): string {
-  if (isSlotPin(name)) return `run "shoal volume assign ${name} NODE" to start it elsewhere`;
-  const others = nodesWithData(view, name).filter(({ ID }) => ID !== lostOn);
-  const older = others.map(nodeName).join(', ');
-  return [
-    `restore a backup with "shoal volume restore ${name} --node NODE --force"`,
-    ...(older ? [`use the older copy on ${older} with "shoal volume assign ${name} NODE"`] : []),
-    `or start without the data with "shoal volume assign ${name} NODE --empty"`,
-  ].join(', ');
+/** A reason is stored with its task. The remedies change with backups and nodes, so it only says where they are. */
+function waysFor(name: string): string {
+  return `"shoal volume inspect --pretty ${name}" shows the ways to continue`;
 }
 
 export function ownerDown(view: View, name: string, node: ClusterNode): string {
-  return `${whereabouts(name, nodeName(node))}, which is down. The task continues when the node is back. If the node is lost, ${waysWithout(view, name, node.ID)}`;
+  const ways = volumeNamed(view, name)
+    ? waysFor(name)
+    : `start without the data with "shoal volume assign ${name} NODE --empty"`;
+  return `${whereabouts(name, nodeName(node))}, which is down. The task continues when the node is back. If the node is lost, ${ways}`;
 }
 
 /** `refusal`: why the owner, which is not down, can't run the task. */
@@ -52,22 +48,24 @@ export function ownerUnsuitable(view: View, name: string, node: ClusterNode, ref
   return `${place}, which is ${Availability === 'drain' ? 'drained' : 'paused'}. Run "shoal node update --availability active ${nodeName(node)}", or ${move}`;
 }
 
-export function ownerRemoved(view: View, { Spec: { Name }, Hostname, NodeID }: Volume): string {
-  const rejoin = isSlotPin(Name) ? '' : 'let that machine join, ';
-  return `${whereabouts(Name, Hostname)}, which is not in the cluster: ${rejoin}${waysWithout(view, Name, NodeID)}`;
+export function ownerRemoved({ Spec: { Name }, Hostname }: Volume): string {
+  const rejoin = isSlotPin(Name) ? '' : 'Let that machine join. If it is lost, ';
+  return `${whereabouts(Name, Hostname)}, which is not in the cluster. ${rejoin}${waysFor(Name)}`;
 }
 
 export function damaged(view: View, volume: Volume, damage: 'missing' | 'replaced'): string {
   const [name, node] = [volume.Spec.Name, ownerName(view, volume)];
-  const ways = waysWithout(view, name, volume.NodeID);
   return damage === 'missing'
-    ? `volume ${name} is missing on node ${node}, which had its data. Bring it back there, ${ways}`
-    : `volume ${name} on node ${node} is not the one that had the data: it was replaced. Check it with "shoal volume inspect --pretty ${name}". Accept it with "shoal volume assign ${name} ${node}", ${ways}`;
+    ? `volume ${name} is missing on node ${node}, which had its data. ${waysFor(name)}`
+    : `volume ${name} on node ${node} is not the one that had the data: it was replaced. ${waysFor(name)}`;
 }
 
 export function choice(view: View, name: string, nodes: readonly NodeId[]): string {
   const names = nodes.map((id) => nameOf(view, id)).sort();
-  return `volume ${name} exists on nodes ${names.join(', ')}, and it is not known which has the right data. Compare their sizes and last changes with "shoal volume inspect --pretty ${name}", then choose with "shoal volume assign ${name} NODE"`;
+  return `volume ${name} exists on nodes ${names.join(', ')}, and it is not known which has the right data. Compare their sizes and last changes with "shoal volume inspect --pretty ${name}", then choose with ${names
+    .map((node) => `"shoal volume assign ${name} ${node}"`)
+    .slice(0, 3)
+    .join(' or ')}`;
 }
 
 export function apart(view: View, one: Place, other: Place): string {

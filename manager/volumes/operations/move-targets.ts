@@ -19,8 +19,12 @@ export interface MoveTarget {
 }
 
 /** All nodes but the owner, those with the fewest tasks and volumes first. */
-export function moveTargets(view: View, volumes: readonly Volume[], isForced: boolean): MoveTarget[] {
-  const table = NodeTable.build(view);
+export function moveTargets(
+  view: View,
+  volumes: readonly Volume[],
+  isForced: boolean,
+  table = NodeTable.build(view),
+): MoveTarget[] {
   const filters = filtersOf(view, table, volumes);
   const load = ({ id, activeTasks }: NodeEntry) => activeTasks + view.find('volume', 'node', id).length;
   const refusalOfData = (node: ClusterNode) =>
@@ -38,6 +42,12 @@ export function moveTargets(view: View, volumes: readonly Volume[], isForced: bo
         refusalOfData(entry.node) ??
         refusalOfNewDirectories(view, volumes, entry.id),
     }));
+}
+
+/** The nodes, the owner included, on which the services of the volumes could start now. */
+export function nodesForServices(view: View, volumes: readonly Volume[], table: NodeTable): ClusterNode[] {
+  const filters = filtersOf(view, table, volumes);
+  return [...table.nodes.values()].filter((entry) => !refusalOfEntry(entry, filters)).map(({ node }) => node);
 }
 
 /** Agents of 0.3.0 can't compare a copy with its source, and with rsync before 3.3.0 they write wrong data. */

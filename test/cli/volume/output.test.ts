@@ -90,9 +90,12 @@ describe('output about volumes', function () {
     assert.equal(status, 1);
     assert.match(
       stdout,
-      /^volume logs: it is on node h3, which is down\n +→ start h3\n.*shoal volume rm --force logs$/m,
+      /^volume logs: it is on node h3, which is down\n +→ start h3; .*, on h3: systemctl start \w+\n.*shoal volume rm --force logs$/m,
     );
-    assert.match(stdout, /^volume jobs: nodes h1, h2 each have.*\n.*\n.*shoal volume assign jobs NODE$/m);
+    assert.match(
+      stdout,
+      /^volume jobs: nodes h1, h2 each have.*\n.*\n.*shoal volume assign jobs h1\n.*shoal volume assign jobs h2$/m,
+    );
     assert.match(stdout, /^service agent: it is global.*\n.*shoal\.volume\.sticky=false/m);
     assert.doesNotMatch(stdout, /volume data|service db/);
   });

@@ -112,7 +112,7 @@ describe('lab: shoal doctor', function () {
   it('finds a user’s certificate that expires', async () => {
     await h1.shoal('user', 'create', 'ci', '--role', 'view', '--expiry', '72h', '-o', `${h1.dataDir}.first`);
     await finds([
-      /^user ci: its certificate expires in 3 days → to issue a new certificate: shoal user renew ci$/m,
+      /^user ci: its certificate expires in 3 days → to issue a new certificate and revoke the old one: shoal user renew ci$/m,
     ]);
     await h1.shoal('user', 'renew', 'ci', '-o', `${h1.dataDir}.second`);
     await finds([]);

@@ -40,6 +40,7 @@ import { changesOfMoves, movesOf } from '../../../manager/scheduler/rebalance.ts
 import { Store } from '../../../manager/store/store.ts';
 import { UsageHistory } from '../../../manager/usage/usage-history.ts';
 import { moveTargets } from '../../../manager/volumes/operations/move-targets.ts';
+import { volumeAdviser } from '../../../manager/volumes/volume-advice.ts';
 import { VolumeHosts } from '../../../manager/volumes/volume-hosts.ts';
 import type { EndpointsAnswer } from '../../../proto/generated/shoal/v1/EndpointsAnswer.ts';
 import type { EndpointsQuestion } from '../../../proto/generated/shoal/v1/EndpointsQuestion.ts';
@@ -111,7 +112,7 @@ export class TestHost implements ApiHost {
   readonly log = silentLog;
   readonly version = '0.1.0-test';
   readonly store = new Store();
-  readonly problems = new ProblemList(this.store, this.clock);
+  readonly problems = new ProblemList(this.store, this.clock, volumeAdviser);
   readonly usage = new UsageHistory();
   readonly nodeId: NodeId = newId(this.random);
   readonly advertiseAddress = (): string => '10.0.0.1';

@@ -240,6 +240,18 @@ describe('the list of problems', () => {
     assert.match(scene.problems()[0]!.Remedies[1]!, /shoal config rollback conf$/);
   });
 
+  it('advises a rollback only for tasks that began to fail soon after the update', () => {
+    for (const [calmMs, expected] of [
+      [minute, true],
+      [60 * minute, false],
+    ] as const) {
+      const scene = new Scene();
+      scene.world.run().updateService('web', withImage('web:2')).runFor(minute).pass(calmMs);
+      for (let count = 0; count < 4; count += 1) scene.crash(0);
+      assert.equal(/service rollback/.test(scene.only().Remedies.join()), expected);
+    }
+  });
+
   it('has an update that the managers rolled back, for an hour', () => {
     const scene = new Scene({
       UpdateConfig: { Parallelism: 1, Order: 'start-first', FailureAction: 'rollback' },

@@ -44,6 +44,22 @@ describe('problems of routes', () => {
     ]);
   });
 
+  it('offers only nodes that can serve, and takes only plain words of an agent for a command', async () => {
+    await cluster.service('web', 'a.test=80');
+    const commands = (Remedy: string) => {
+      const Problems = [{ Message: 'it fails', Remedy, Since: cluster.at(0) }];
+      cluster.node('h1', { RouteServer: { IsServing: false, Problems }, ...labelled('true') });
+      return routeProblems(cluster.host.store, cluster.host.clock.now())
+        .flatMap(({ Advice }) => Advice)
+        .flatMap(({ Command, IsReadOnly }) => (IsReadOnly ? [] : (Command ?? [])));
+    };
+    assert.deepEqual(commands('apt-get install haproxy'), ['apt-get install haproxy']);
+    cluster.node('h2');
+    assert.deepEqual(commands('apt-get install haproxy; reboot'), [
+      'shoal node update --label-add shoal.routes=true h2',
+    ]);
+  });
+
   it('lists a host name that several nodes refuse once', async () => {
     await cluster.service('web', 'a.test=80');
     const Problems = [{ Message: 'the key is too short', Host: 'a.test', Since: cluster.at(0) }];

@@ -74,7 +74,8 @@ describe('manager/volumes/ownership', () => {
       world.active('db').map(({ ID }) => ID),
       [task!.ID],
     );
-    const expected = /volume data is on node n1, which is down.*"shoal volume assign data NODE --empty"/;
+    const expected =
+      /volume data is on node n1, which is down.*"shoal volume inspect --pretty data" shows the ways/;
     assert.match(world.wait('db'), expected);
     assert.match(reasonOf(world.store, world.task(task!.ID), world.now), expected);
     assert.deepEqual(world.assign('data', 'n3').run().nodes('db'), ['n3']);
@@ -160,7 +161,10 @@ describe('manager/volumes/ownership', () => {
         .has('n3', { Name: 'data' })
         .add('db', [mount('data')])
         .run();
-      assert.match(world.wait('db'), /volume data exists on nodes n2, n3.*"shoal volume assign data NODE"/);
+      assert.match(
+        world.wait('db'),
+        /volume data exists on nodes n2, n3.*"shoal volume assign data n2" or "shoal volume assign data n3"/,
+      );
       assert.deepEqual(world.assign('data', 'n3').run().nodes('db'), ['n3']);
     });
 

@@ -55,7 +55,7 @@ function readingRoutes(host: ApiHost): Router {
   routes.get('/swarm/volumes', async (request, response) => {
     const filters = readFilters(request);
     const cluster = await managedCluster(host, request);
-    const volumes = listedVolumes(cluster.store).filter(volumeFilter(cluster, filters));
+    const volumes = withAdvice(cluster, listedVolumes(cluster.store).filter(volumeFilter(cluster, filters)));
     const hasSizes = strictFlag(request, 'size');
     await streamList(
       response,
@@ -65,8 +65,9 @@ function readingRoutes(host: ApiHost): Router {
   routes.get('/swarm/volumes/:name', async (request, response) => {
     const cluster = await managedCluster(host, request);
     const name = volumeNameOf(cluster.store, pathOf(request, 'name'));
-    const volume = inspectedVolume(cluster.store, name);
-    if (!volume) throw new ShoalError('not-found', `volume ${name} not found`);
+    const found = inspectedVolume(cluster.store, name);
+    if (!found) throw new ShoalError('not-found', `volume ${name} not found`);
+    const volume = withAdvice(cluster, [found])[0]!;
     if (!strictFlag(request, 'size')) return void response.json(volume);
     const [Copies, OldCopies] = await Promise.all([
       withSizes(cluster, host.clock, volume.Copies, () => name, copiesLimitMs),
@@ -76,6 +77,20 @@ function readingRoutes(host: ApiHost): Router {
     response.json({ ...volume, Size, ChangedAt, Copies, OldCopies });
   });
   return routes;
+}
+
+function withAdvice<V extends Pick<ListedVolume, 'Name' | 'Problem'>>(
+  cluster: ManagedCluster,
+  volumes: V[],
+): V[] {
+  if (!volumes.some(({ Problem }) => Problem)) return volumes;
+  const listed = cluster.problems().filter(({ Kind }) => Kind === 'volume');
+  const advice = new Map(
+    listed.map(({ Object: { Name }, Advice, Remedies }) => [Name, { Advice, Remedies }]),
+  );
+  return volumes.map((one) =>
+    one.Problem ? { ...one, Problem: { ...one.Problem, ...advice.get(one.Name) } } : one,
+  );
 }
 
 function assignRoutes(host: ApiHost): Router {

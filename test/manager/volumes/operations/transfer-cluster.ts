@@ -211,6 +211,10 @@ export class TransferCluster {
     return this.world.volume('data')!;
   }
 
+  get socketPath(): string {
+    return this.#api.socketPath;
+  }
+
   shoal(...args: string[]) {
     return runProgram('shoal', ['-H', `unix://${this.#api.socketPath}`, ...args]);
   }

@@ -32,7 +32,10 @@ export class TestVolumes {
     this.host = api.host;
     for (const name of ['h1', 'h2', 'h3']) {
       const object = testNode(newId(this.host.random), name, 'worker');
-      object.Description.Engine.Labels[capabilitiesLabel] = agentCapabilities.join(',');
+      // No agent would answer the tests of `doctor`, and the clock stands still.
+      object.Description.Engine.Labels[capabilitiesLabel] = agentCapabilities
+        .filter((one) => one !== 'maintenance' && one !== 'network-probes')
+        .join(',');
       this.host.apply([{ op: 'create', kind: 'node', object }]);
     }
     this.answerMeasure(() => undefined);

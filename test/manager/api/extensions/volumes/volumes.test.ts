@@ -27,11 +27,11 @@ describe('API: volumes', () => {
       ['ready', () => {}, undefined],
       ['reserved', () => cluster.changeVolume('data', { IsReserved: true }), undefined],
       ['busy', () => cluster.changeVolume('data', { Operation: moving }), undefined],
-      ['node-down', () => cluster.markDown('h1'), /h1, which is down.*start h1.*assign data NODE --empty/],
+      ['node-down', () => cluster.markDown('h1'), /h1, which is down.*start h1.*assign data h2 --empty/],
       [
         'node-removed',
         () => cluster.removeNode('h1'),
-        /h1, which is not in the cluster.*restore data --node NODE/,
+        /h1, which is not in the cluster.*join that machine.*assign data h2 --empty/,
       ],
       ['missing', () => cluster.report('h1', 'data', 'none'), /h1 no longer has it/],
       ['replaced', () => cluster.report('h1', 'data'), /created again.*shoal volume assign data h1"/],

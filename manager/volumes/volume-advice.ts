@@ -1,0 +1,268 @@
+/** Decides which remedies can end the problem of a volume now, and in which order they are offered. Pure. */
+import type { Remedy } from '../../proto/api/problems.ts';
+import type { VolumeState } from '../../proto/api/volumes.ts';
+import { shortId } from '../../proto/backup/snapshot-tags.ts';
+import type { NodeId } from '../../proto/objects/ids.ts';
+import { nodeName } from '../../proto/objects/node.ts';
+import type { ClusterNode, Volume } from '../../proto/objects/objects.ts';
+import { backupSettingsOf, isS3Target } from '../../proto/options/backup-options.ts';
+import { serviceOption } from '../../proto/options/service-options.ts';
+import { namedNodes } from '../../proto/problems/examined-nodes.ts';
+import { startRemedy } from '../../proto/problems/node-problems.ts';
+import { readOnly } from '../../proto/problems/remedies.ts';
+import { timeOfOldCopy } from '../../proto/volumes/copy-names.ts';
+import type { View } from '../model/view.ts';
+import { oldCopiesOf } from '../model/volume-descriptions.ts';
+import { backupServiceOf, volumesSavedWith } from '../model/volumes/backup-policy.ts';
+import { volumeNamed } from '../model/volumes/claims.ts';
+import { copyOn, mayHoldData, nodesWithData, reportsVolumes } from '../model/volumes/copies.ts';
+import { directoryOfPin, reasonToStay, refusalOfNewDirectories } from '../model/volumes/directories.ts';
+import { candidatesFor } from '../model/volumes/location.ts';
+import {
+  hasData,
+  refusalOfDirectories,
+  refusalOfHost,
+  refusalOfOverwrite,
+  refusalOfSource,
+  volumesMovedWith,
+} from '../model/volumes/operations.ts';
+import { presentUsersOf } from '../model/volumes/present-users.ts';
+import { seriesOf } from '../model/volumes/records.ts';
+import { volumesPlacedWith } from '../model/volumes/users.ts';
+import { NodeTable } from '../scheduler/node-table.ts';
+import { moveTargets, nodesForServices } from './operations/move-targets.ts';
+
+interface Scene {
+  readonly view: View;
+  readonly volume: Volume;
+  readonly name: string;
+  /** How commands name a node. */
+  readonly reference: (id: NodeId) => string;
+  readonly table: NodeTable;
+}
+
+/** Returns the function that advises on a volume with a problem. */
+export function volumeAdviser(view: View): (name: string, state: VolumeState) => Remedy[] {
+  const references = new Map(namedNodes(view.list('node')).map((one) => [one.node.ID, one.reference]));
+  const reference = (id: NodeId) => references.get(id) ?? id;
+  const table = NodeTable.build(view);
+  return (name, state) => {
+    const volume = volumeNamed(view, name);
+    if (!volume) return choices(view, name, reference);
+    const scene = { view, volume, name, reference, table };
+    // The problem of a usable volume is that its node is drained.
+    if (state === 'ready' || state === 'reserved') return afterDrain(scene);
+    const ways = presentUsersOf(view, name).length === 0 ? [removal(scene, state)] : withoutCopy(scene);
+    return withCopy(scene, state, ways);
+  };
+}
+
+/** For a name without a record, of which several nodes have data. */
+function choices(view: View, name: string, reference: Scene['reference']): Remedy[] {
+  const nodes = candidatesFor(view, name).filter((id) => view.get('node', id)?.Status.State !== 'down');
+  return [
+    comparison(name),
+    ...nodes
+      .map(reference)
+      .sort()
+      .map((node) => ({
+        Text: `to use the copy on ${node}, without the data of the other copies`,
+        Command: `shoal volume assign ${name} ${node}`,
+      })),
+  ];
+}
+
+function comparison(name: string): Remedy {
+  return readOnly(
+    'to compare the sizes and last changes of its copies',
+    `shoal volume inspect --pretty ${name}`,
+  );
+}
+
+function afterDrain({ view, volume, name, reference, table }: Scene): Remedy[] {
+  const activate = {
+    Text: 'to end the drain',
+    Command: `shoal node update --availability active ${reference(volume.NodeID)}`,
+  };
+  const volumes = volumesMovedWith(view, volume);
+  if (volumes.some((one) => one.Operation || (hasData(one) && refusalOfSource(view, one)))) return [activate];
+  // A pinned slot would leave the files of its bind mounts behind.
+  if (!volumes.every(hasData) && reasonToStay(view, volumes)) return [activate];
+  const targets = moveTargets(view, volumes, false, table).filter(({ refusal }) => !refusal);
+  const [target] = byPreference(
+    view,
+    volume,
+    targets.map(({ node }) => node),
+  );
+  if (!target) return [activate];
+  return [
+    activate,
+    {
+      Text: `to run its services on ${nodeName(target)}`,
+      Command: `shoal volume move ${name} ${reference(target.ID)}${directoryFlags(name, volumes)}`,
+    },
+  ];
+}
+
+/** A command has to name each directory of a host that it changes. */
+function directoryFlags(name: string, volumes: readonly Volume[]): string {
+  return volumes.map(({ Path, Spec }) => (Path && Spec.Name !== name ? ` --with ${Spec.Name}` : '')).join('');
+}
+
+/** Puts the remedy that keeps the recorded copy beside the other `ways`. */
+function withCopy(
+  { view, volume, name, reference }: Scene,
+  state: VolumeState,
+  ways: readonly Remedy[],
+): Remedy[] {
+  const owner = view.get('node', volume.NodeID);
+  if (!owner || owner.Status.HasLeft)
+    return hasData(volume) ? [{ Text: 'join that machine to the cluster' }, ...ways] : [...ways];
+  if (state === 'node-down') return [startRemedy(owner), ...ways];
+  if (state !== 'replaced') return [...ways];
+  const Text = 'if that copy has the right data, use it in place of the lost one';
+  return [{ Text, Command: `shoal volume assign ${name} ${reference(owner.ID)}` }, ...ways];
+}
+
+function removal({ name }: Scene, state: VolumeState): Remedy {
+  return state === 'node-down' || state === 'node-removed'
+    ? { Text: 'if its data is no longer needed, give it up', Command: `shoal volume rm --force ${name}` }
+    : { Text: 'if it is no longer needed, delete what is left of it', Command: `shoal volume rm ${name}` };
+}
+
+/**
+ * Tasks need all their volumes on one node, so a node that has some of them comes first. The order does not depend on
+ * tasks, because the advice would change with each of them.
+ */
+function byPreference(view: View, volume: Volume, nodes: readonly ClusterNode[]): ClusterNode[] {
+  const owners = new Set(volumesPlacedWith(view, volume).map(({ NodeID }) => NodeID));
+  const rank = ({ ID }: ClusterNode) => (owners.has(ID) ? -1 : view.find('volume', 'node', ID).length);
+  return nodes.toSorted((a, b) => rank(a) - rank(b) || nodeName(a).localeCompare(nodeName(b)));
+}
+
+/** The remedies that do without the recorded copy: the newest data first, then data of unknown age, then no data. */
+function withoutCopy(scene: Scene): Remedy[] {
+  const { view, volume, name, reference, table } = scene;
+  const followed = directoryOfPin(view, name);
+  if (followed) return [{ Text: `it follows volume ${followed.Spec.Name}, so use a remedy of that volume` }];
+  const able = nodesForServices(view, volumesPlacedWith(view, volume), table);
+  const nodes = byPreference(view, volume, able).filter((node) => !refusalOfDirectories(node, volume));
+  const [best] = nodes;
+  if (!best)
+    return [
+      {
+        Text: 'no node can run its services now: add a node or change their constraints, and then look here again',
+      },
+    ];
+  if (!hasData(volume))
+    return [
+      {
+        Text: `to run it on ${nodeName(best)}, without the files of its former node`,
+        Command: `shoal volume assign ${name} ${reference(best.ID)}`,
+      },
+    ];
+  // Only `assign` ends the operation of a volume whose node was removed.
+  const receivers = volume.Operation
+    ? []
+    : nodes.filter((node) => !refusalOfHost(node) && !refusalOfOverwrite(volume, node, true));
+  const dated = [...backup(scene, receivers), ...oldCopy(scene, receivers)];
+  const timeOf = ({ DataFrom }: Remedy) => (DataFrom ? Date.parse(DataFrom) : Number.MAX_SAFE_INTEGER);
+  const holders = nodesWithData(view, name).filter(
+    ({ ID }) =>
+      ID !== volume.NodeID &&
+      nodes.some((node) => node.ID === ID) &&
+      !copyOn(view.get('node', ID), name)?.IsExternal,
+  );
+  const empty = nodes.find((node) => reportsVolumes(node) && !mayHoldData(copyOn(node, name)));
+  return [
+    ...dated.sort((a, b) => timeOf(b) - timeOf(a)),
+    ...(holders.length > 0 ? [comparison(name)] : []),
+    ...holders.map((node) => ({
+      Text: `to use the older copy on ${nodeName(node)} and give up all later changes`,
+      Command: `shoal volume assign ${name} ${reference(node.ID)}`,
+    })),
+    ...(empty
+      ? [
+          {
+            Text: `to give up all its data and start empty${volume.Path ? `, if ${nodeName(empty)} has no files in ${volume.Path}` : ''}`,
+            Command: `shoal volume assign ${name} ${reference(empty.ID)} --empty`,
+          },
+        ]
+      : []),
+  ];
+}
+
+function backup({ view, volume, name, reference }: Scene, receivers: readonly ClusterNode[]): Remedy[] {
+  const settings = backupSettingsOf(view.cluster()?.Spec.Labels);
+  const [node] = receivers;
+  if (!settings || !node) return [];
+  const last = volume.Backup?.LastSuccess;
+  // A cluster that was restored from its own backup does not know the backups of volumes that were made after that.
+  const knownUntil = Date.parse(last?.At ?? volume.CreatedAt);
+  const mayHaveLater = view
+    .find('node', 'role', 'manager')
+    .every(({ CreatedAt }) => Date.parse(CreatedAt) > knownUntil);
+  if (!last)
+    return mayHaveLater ? [readOnly('to look for its backups', `shoal volume snapshots ${name}`)] : [];
+  if (volume.Backup?.Check?.Damage)
+    return [
+      readOnly(
+        'its repository is damaged, so a restore may fail; to choose a backup',
+        `shoal volume snapshots ${name}`,
+      ),
+    ];
+  const service = backupServiceOf(view, volume)?.Spec;
+  if (service && serviceOption(service.Labels, 'backup.dump') !== undefined)
+    return [
+      {
+        Text: `its backup of ${timeText(last.At)} is a dump, which you have to load by hand (docs/restoring.md)`,
+        DataFrom: last.At,
+      },
+    ];
+  const isShared = isS3Target(settings.target) || node.ID === volume.NodeID;
+  const condition = isShared ? '' : `if ${nodeName(node)} shares ${settings.target}, `;
+  const together = volumesSavedWith(view, volume).filter(({ Backup }) => Backup?.LastSuccess?.At === last.At);
+  const isAlone = refusalOfNewDirectories(view, together, node.ID) !== undefined;
+  const others = isAlone ? [] : together.slice(1).map(({ Spec }) => Spec.Name);
+  const loss = `give up all later changes${others.length > 0 ? `, also of ${others.join(', ')}` : ''}`;
+  const flags = `--node ${reference(node.ID)} --force${isAlone ? ' --alone' : directoryFlags(name, together)}`;
+  if (mayHaveLater) {
+    const Text = `${condition}restore its latest backup, of ${timeText(last.At)} or later, and ${loss}`;
+    return [{ Text, Command: `shoal volume restore ${name} ${flags}` }];
+  }
+  const restore = {
+    Text: `${condition}restore the backup of ${timeText(last.At)} and ${loss}`,
+    Command: `shoal volume restore ${name} ${shortId(last.Snapshot)} ${flags}`,
+    DataFrom: last.At,
+  };
+  if (!mayLackEarlierData(volume)) return [restore];
+  // The backup may be that of an empty volume, so the user has to see the others.
+  const Text = `its last backup may lack data from before "shoal volume assign"; to choose a backup`;
+  return [
+    readOnly(Text, `shoal volume snapshots ${name}`),
+    { ...restore, Text: `${restore.Text}, if it has the right data` },
+  ];
+}
+
+function mayLackEarlierData(volume: Volume): boolean {
+  return volume.AssignedGeneration !== undefined && volume.Restored?.Series !== seriesOf(volume);
+}
+
+/** The newest old copy that can be read now. */
+function oldCopy({ view, name, reference }: Scene, receivers: readonly ClusterNode[]): Remedy[] {
+  const copy = oldCopiesOf(view, name).find(({ IsNodeDown }) => !IsNodeDown);
+  const [node] = receivers;
+  if (!copy || !node) return [];
+  const DataFrom = new Date(timeOfOldCopy(copy.Name)!).toISOString();
+  const steps = [
+    `shoal volume assign ${copy.Name} ${reference(copy.NodeID as NodeId)}`,
+    `shoal volume export ${copy.Name} - | shoal volume import --force --node ${reference(node.ID)} ${name} -`,
+    `shoal volume rm ${copy.Name}`,
+  ];
+  const Text = `go back to the old copy on ${copy.Node}, which was replaced at ${timeText(DataFrom)}, and give up all later changes`;
+  return [{ Text, Command: steps.join(' && '), DataFrom }];
+}
+
+function timeText(time: string): string {
+  return time.replace(/\.\d+Z$/, 'Z');
+}

@@ -1,0 +1,268 @@
+/** The remedies for volumes. Their commands are run with the real client. */
+import assert from 'node:assert/strict';
+import { statSync } from 'node:fs';
+import { LocalVolumes } from '../../../agent/volumes/local-volumes.ts';
+import type { ManagedCluster } from '../../../manager/api/api-host.ts';
+import { copyOn } from '../../../manager/model/volumes/copies.ts';
+import { seriesOf } from '../../../manager/model/volumes/records.ts';
+import { problemsOf } from '../../../manager/problems/problems.ts';
+import { volumeAdviser } from '../../../manager/volumes/volume-advice.ts';
+import type { Remedy } from '../../../proto/api/problems.ts';
+import type { Snapshot } from '../../../proto/backup/snapshot-tags.ts';
+import { stackLabel } from '../../../proto/objects/objects.ts';
+import { remedyLine } from '../../../proto/problems/remedies.ts';
+import { directoryName, projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
+import type { RestoreOperation } from '../../../proto/volumes/backup-requests.ts';
+import { oldCopyName } from '../../../proto/volumes/copy-names.ts';
+import { waitFor } from '../../agent/wait.ts';
+import { runRemedy } from '../../cli/diagnosis/run-remedy.ts';
+import { base64, succeeds } from '../api/access/two-stacks.ts';
+import { mountingSpec, TestVolumes, volumeMount } from '../api/extensions/volumes/test-volumes.ts';
+import { TestApi } from '../api/host.ts';
+import { TransferCluster } from './operations/transfer-cluster.ts';
+
+const minute = 60_000;
+
+describe('remedies for a volume', function () {
+  this.timeout(60_000);
+  let cluster: TestVolumes;
+  let saved: Snapshot[];
+
+  const problem = (name = 'orders') =>
+    cluster.host.problems.list().find((one) => one.Kind === 'volume' && one.Object.Name === name);
+  const ways = (name?: string) =>
+    problem(name)!.Advice.filter(({ Host, IsReadOnly }) => !Host && !IsReadOnly);
+  const commands = (name?: string) => ways(name).flatMap(({ Command }) => Command ?? []);
+  const run = (remedy: Remedy | undefined) => runRemedy(cluster.api.socketPath, remedy);
+
+  /** A backup now, and then a quarter of an hour passes. */
+  function backUp(id: string, mode: Snapshot['mode'] = 'pause'): void {
+    cluster.host.clock.advance(minute);
+    const time = new Date(cluster.host.clock.now()).toISOString();
+    const series = seriesOf(cluster.volume('orders'));
+    saved.push({
+      id,
+      time,
+      series,
+      mode,
+      node: 'h1',
+      cluster: 'c',
+      stack: '',
+      run: id,
+      bytes: 1,
+      together: [],
+    });
+    cluster.changeVolume('orders', { Backup: { LastSuccess: { At: time, Snapshot: id, Bytes: 1 } } });
+    cluster.host.clock.advance(15 * minute);
+  }
+
+  /** No leader runs here, so the client must not wait for the restore. */
+  async function startRestore(remedy: Remedy | undefined): Promise<RestoreOperation> {
+    await run({ ...remedy!, Command: `${remedy?.Command} --detach` });
+    return cluster.volume('orders').Operation as RestoreOperation;
+  }
+
+  beforeEach(async () => {
+    cluster = new TestVolumes(await TestApi.start());
+    saved = [];
+    cluster.record('orders', 'h1');
+    await succeeds(
+      cluster.api.post('/secrets/create', {
+        Name: 'keys',
+        Data: base64('RESTIC_PASSWORD=x\nAWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b'),
+      }),
+    );
+    const object = cluster.host.store.cluster()!;
+    const Labels = { 'shoal.backup.target': 's3:https://s3.test/shoal', 'shoal.backup.secret': 'keys' };
+    cluster.host.apply([
+      { op: 'update', kind: 'cluster', object: { ...object, Spec: { ...object.Spec, Labels } } },
+    ]);
+    const { volumeHosts } = (cluster.host.membership() as { cluster: ManagedCluster }).cluster;
+    Object.assign(volumeHosts, { request: async () => ({ snapshots: saved, sizes: [] }) });
+  });
+  afterEach(() => cluster.api.close());
+
+  it('offers no restore without a backup, and chooses a node that meets the constraints', async () => {
+    await cluster.create('db', ['orders'], { Constraints: ['node.hostname!=h2'] });
+    cluster.markDown('h1');
+    assert.equal(problem()!.Advice[0]!.Host, 'h1');
+    assert.deepEqual(ways(), [
+      { Text: 'to give up all its data and start empty', Command: 'shoal volume assign orders h3 --empty' },
+    ]);
+    await run(ways()[0]);
+    assert.equal(problem(), undefined);
+  });
+
+  it('offers no command when no node can run the service', async () => {
+    await cluster.create('db', ['orders'], { Constraints: ['node.hostname==h1'] });
+    cluster.markDown('h1');
+    assert.deepEqual(commands(), []);
+    assert.match(ways()[0]!.Text, /^no node can run its services/);
+  });
+
+  it('offers the newest data first and says its age, without changing the list as time passes', async () => {
+    await cluster.create('db', ['orders']);
+    const { clock } = cluster.host;
+    cluster.report('h3', oldCopyName('orders', clock.now()));
+    backUp('aa11');
+    cluster.markDown('h1');
+    const before = problem();
+    const [first, second, last] = ways().map((one) => remedyLine(one, clock.now()));
+    assert.match(
+      first!,
+      /backup of .* \(the data is 15 minutes old\): shoal volume restore orders aa11 --node h2 --force$/,
+    );
+    assert.match(second!, /old copy on h3.* \(the data is 16 minutes old\): /);
+    assert.match(last!, /--empty$/);
+    clock.advance(10 * minute);
+    assert.deepEqual(problem(), before);
+
+    cluster.report('h3', oldCopyName('orders', clock.now()));
+    assert.match(ways()[0]!.Text, /old copy on h3/);
+    assert.equal((await startRestore(ways()[1])).Target, cluster.node('h2').ID);
+  });
+
+  it('shows the snapshots first when the last backup may be that of an empty volume', async () => {
+    await cluster.create('db', ['orders']);
+    backUp('aa11');
+    await succeeds(cluster.api.post('/swarm/volumes/orders/assign', { Node: 'h2', Empty: true }));
+    backUp('bb22');
+    cluster.markDown('h2');
+    assert.equal(problem()!.Advice[1]!.Command, 'shoal volume snapshots orders');
+    assert.equal((await startRestore(ways()[0])).Snapshots[0]!.ID, 'bb22');
+  });
+
+  it('restores the latest snapshot in a cluster that is younger than the last backup that it knows', async () => {
+    await cluster.create('db', ['orders']);
+    backUp('aa11');
+    backUp('bb22');
+    const LastSuccess = { At: '2001-01-01T00:00:00.000Z', Snapshot: 'aa11', Bytes: 1 };
+    cluster.changeVolume('orders', { Backup: { LastSuccess } });
+    cluster.removeNode('h1');
+    assert.equal((await startRestore(ways()[1])).Snapshots[0]!.ID, 'bb22');
+  });
+
+  it('offers no restore of a dump that nothing can load', async () => {
+    await cluster.create('db', ['orders'], { Labels: { 'shoal.backup.dump': 'pg_dump' } });
+    backUp('aa11', 'dump');
+    cluster.markDown('h1');
+    assert.match(ways()[0]!.Text, /is a dump/);
+    assert.deepEqual(commands(), ['shoal volume assign orders h2 --empty']);
+  });
+
+  it('does not promise a restore from a damaged repository', async () => {
+    await cluster.create('db', ['orders']);
+    backUp('aa11');
+    const Check = { At: '', Count: 1, Damage: { Since: saved[0]!.time, Message: 'a pack is missing' } };
+    cluster.changeVolume('orders', { Backup: { ...cluster.volume('orders').Backup, Check } });
+    cluster.markDown('h1');
+    assert.match(problem()!.Remedies[1]!, /damaged.*: shoal volume snapshots orders$/);
+    assert.deepEqual(commands(), ['shoal volume assign orders h2 --empty']);
+  });
+
+  it('offers another copy, and starts empty only on a node without one', async () => {
+    await cluster.create('db', ['orders']);
+    cluster.report('h2', 'orders');
+    cluster.removeNode('h1');
+    assert.deepEqual(commands(), ['shoal volume assign orders h2', 'shoal volume assign orders h3 --empty']);
+    await run(ways()[1]);
+    assert.equal(problem(), undefined);
+  });
+
+  it('brings the volumes of one task to the same node', async () => {
+    cluster.record('wal', 'h1');
+    await cluster.create('db', ['orders', 'wal']);
+    cluster.markDown('h1');
+    await run(ways('orders').at(-1));
+    await run(ways('wal').at(-1));
+    assert.deepEqual([cluster.volume('orders').Hostname, cluster.volume('wal').Hostname], ['h2', 'h2']);
+  });
+
+  it('names the directories that a restore or a move takes along', async () => {
+    const directory = directoryName('shop', '/srv/files');
+    cluster.record(directory, 'h1', 'shop');
+    cluster.report('h1', directory, { ...copyOn(cluster.node('h1'), directory), Path: '/srv/files' });
+    cluster.changeVolume('orders', { Spec: { Name: 'orders', Labels: { [stackLabel]: 'shop' } } });
+    cluster.changeVolume(directory, { Path: '/srv/files' });
+    const mounts = [volumeMount('orders'), { Type: 'bind', Source: '/srv/files', Target: '/files' }];
+    await succeeds(
+      cluster.api.post(
+        '/services/create',
+        mountingSpec('db', mounts, { Labels: { [stackLabel]: 'shop', [projectServiceLabel]: 'db' } }),
+      ),
+    );
+    backUp('aa11');
+    saved = saved.map((one) => ({ ...one, together: [directory] }));
+    cluster.changeVolume(directory, { Backup: cluster.volume('orders').Backup! });
+    cluster.changeNode('h1', { Spec: { ...cluster.node('h1').Spec, Availability: 'drain' } });
+    assert.equal(commands()[1], `shoal volume move orders h2 --with ${directory}`);
+    cluster.markDown('h1');
+    assert.match(ways()[0]!.Text, new RegExp(`also of ${directory}`));
+    assert.deepEqual(
+      (await startRestore(ways()[0])).Snapshots.map(({ To }) => To),
+      ['orders', directory],
+    );
+  });
+
+  const others: [string, () => unknown][] = [
+    ['is missing', () => cluster.report('h1', 'orders', 'none')],
+    ['was replaced', () => cluster.report('h1', 'orders')],
+    [
+      'is on a drained node',
+      () => cluster.changeNode('h1', { Spec: { ...cluster.node('h1').Spec, Availability: 'drain' } }),
+    ],
+  ];
+  for (const [state, cause] of others) {
+    it(`ends the problem of a volume that ${state} with the first remedy`, async () => {
+      await cluster.create('db', ['orders']);
+      cause();
+      await run(problem()!.Advice[0]);
+      assert.equal(problem(), undefined);
+    });
+  }
+
+  it('ends the choice between copies, and the problem of an unused volume', async () => {
+    await cluster.createAmbiguous('queue', 'jobs');
+    await run(ways('jobs')[1]);
+    cluster.markDown('h1');
+    await run(ways('orders')[0]);
+    assert.deepEqual([problem('jobs'), problem('orders')], [undefined, undefined]);
+  });
+});
+
+describe('remedies that copy the data of a volume', function () {
+  this.timeout(120_000);
+  let cluster: TransferCluster;
+  const problems = () =>
+    problemsOf(cluster.world.store, cluster.world.now, undefined, [], volumeAdviser).filter(
+      ({ Kind }) => Kind === 'volume',
+    );
+  const remedy = (words: RegExp) => problems()[0]?.Advice.find(({ Text }) => words.test(Text));
+
+  before(async () => {
+    cluster = await TransferCluster.start();
+  });
+  after(() => cluster.close());
+
+  it('move it off a drained node, and go back to the old copy when the new node is lost', async () => {
+    const { world, source, target, socketPath } = cluster;
+    world.setNode('n1', { Spec: { Availability: 'drain' } });
+    await runRemedy(socketPath, remedy(/to run its services on n2/));
+    await cluster.isCompleteOn(target);
+    assert.deepEqual(problems(), []);
+
+    world.setNode('n1', { Spec: { Availability: 'active' } });
+    await waitFor(() => cluster.oldCopies(source).length > 0, 20_000, 'the old copy');
+    await cluster.report(source);
+    const volumes = new LocalVolumes(source.engine.engine);
+    source.handlers.remove = async (request) => ({
+      existed: await volumes.remove((request as { name: string }).name),
+    });
+    target.kill();
+    world.removeNode('n2');
+    await runRemedy(socketPath, remedy(/old copy on n1/));
+    await waitFor(() => world.nodes('db').join() === 'n1', 20_000, 'the task on n1');
+    assert.deepEqual(problems(), []);
+    assert.equal(statSync(source.engine.path('data', 'payload')).size, 2 ** 20);
+  });
+});
