@@ -1,5 +1,6 @@
 /** Decides what `compose down` removes. In: the project, the stack's services, the cluster's volumes. Pure. */
 import { ShoalError } from '../../runtime/errors.ts';
+import { isOfRelativePath } from './other-volumes.ts';
 import { isAnonymousVolumeOf, isNamedAfter, type Project } from './project.ts';
 
 /** A service of a profile that can't be read would look like an orphan. */
@@ -74,7 +75,7 @@ export function volumesToRemove<Volume extends UsedVolume>(
       notes.push(
         volume.Path
           ? `The directory ${volume.Path} is kept, as Compose keeps it.`
-          : `Volume ${Name} is kept, because the project does not declare it. To remove it, run: shoal volume rm ${Name}`,
+          : `Volume ${Name} is kept, because ${isOfRelativePath(Name) ? 'it has the data of a directory, which Compose keeps too' : 'the project does not declare it'}. To remove it, run: shoal volume rm ${Name}`,
       );
   }
   return { volumes, notes };

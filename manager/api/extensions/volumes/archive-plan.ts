@@ -65,6 +65,8 @@ export function importChange(
     ...newVolume(newId, name, stackOfVolume(view, name), target),
     IsReserved: true,
   };
+  if (target.Status.State === 'down')
+    refuse(`node ${nodeName(target)} is down. Start the node, or choose another one with --node`);
   const refusal = refusalOfHost(target) ?? refusalOfOverwrite(volume, target, isForced);
   if (refusal) refuse(refusal);
   const Operation: ImportOperation = {

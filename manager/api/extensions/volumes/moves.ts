@@ -170,11 +170,15 @@ async function startMove(
 
 /** Throws unless the data of all volumes can be read. */
 export function requireSources(view: View, volumes: readonly Volume[]): void {
-  const refusal = volumes
-    .filter(hasData)
-    .map((volume) => refusalOfSource(view, volume))
-    .find(Boolean);
-  if (refusal) throw new ShoalError('failed-precondition', refusal);
+  for (const volume of volumes.filter(hasData)) {
+    const refusal = refusalOfSource(view, volume);
+    if (!refusal) continue;
+    const wayOut =
+      view.get('node', volume.NodeID)?.Status.State === 'down'
+        ? `. Start the node, or see "shoal volume inspect --pretty ${volume.Spec.Name}" for ways to go on without it`
+        : '';
+    throw new ShoalError('failed-precondition', refusal + wayOut);
+  }
 }
 
 function chooseTarget(

@@ -118,7 +118,7 @@ describe('moving a volume', () => {
     [
       'the source is down',
       () => cluster.world.setNode('n1', { Status: { State: 'down' } }),
-      /node n1 is down/,
+      /node n1 is down. Start the node, or see "shoal volume inspect --pretty data"/,
     ],
     [
       'the target has an older agent',
