@@ -102,6 +102,7 @@ export class Agent {
       identity,
       tasks: () => worker.tasks(),
       onTasks: (listener) => worker.onTasks(listener),
+      isolated: worker.isolated,
       engineDirectories: () => describer.engine?.directories,
       endpoints: network.dataPlane,
       routes: network.routes?.stream,

@@ -55,6 +55,8 @@ export interface ContainerState {
   readonly healthOutput: string;
   /** Its health check; absent before it was started, and without one. */
   readonly healthCheck?: ContainerHealthCheck;
+  /** Its image or its request declares a TCP port. */
+  readonly exposesPorts?: true;
   /** Absent until it has been inspected, and where the engine has no networks. */
   readonly network?: {
     readonly hostname: string;

@@ -22,6 +22,7 @@ import { TaskNetworks } from '../network/bridge/task-networks.ts';
 import type { StatusReporter } from '../status-reporter.ts';
 import type { LocalVolumes } from '../volumes/local-volumes.ts';
 import { StartGuard } from '../volumes/start-guard.ts';
+import { IsolatedTasks } from './isolated-tasks.ts';
 import { type Contact, IsolationMonitor } from './isolation-monitor.ts';
 import type { TaskSecrets } from './secret-files.ts';
 import { TaskController, type TaskControllerOptions } from './task-controller.ts';
@@ -51,6 +52,7 @@ type Found = ReadonlyMap<string, ContainerState>;
 
 export class Worker {
   readonly networks: TaskNetworks;
+  readonly isolated: IsolatedTasks;
   readonly #options: WorkerOptions;
   readonly #log: Log;
   readonly #tasks = new Map<string, TaskController>();
@@ -95,6 +97,7 @@ export class Worker {
       this.#tasks.get(taskId)?.isWanted ?? this.#storedStatuses.has(taskId);
     const volumeGuard = new StartGuard({ ...options, isWanted });
     this.#controllerOptions = { ...options, networks: this.networks, payloads, semaphore, volumeGuard };
+    this.isolated = new IsolatedTasks(this.#controllerOptions);
   }
 
   /**
@@ -346,7 +349,7 @@ export class Worker {
    */
   #removeUnassigned(): void {
     if (!this.#hasAssignments || this.#containers === undefined) return;
-    const unassigned = [...this.#containers].filter(([taskId]) => !this.#tasks.has(taskId));
+    const unassigned = [...this.#containers].filter(([taskId]) => !this.#isKnown(taskId));
     this.#containers = new Map();
     for (const [taskId, { id }] of unassigned) {
       this.#log.info(
@@ -363,10 +366,14 @@ export class Worker {
     this.networks.pruneSoon();
   }
 
+  #isKnown(taskId: string): boolean {
+    return this.#tasks.has(taskId) || this.isolated.has(taskId);
+  }
+
   async #removeUnassignedFiles(): Promise<void> {
     try {
       for (const taskId of await this.#options.files.list()) {
-        if (!this.#tasks.has(taskId)) await this.#options.files.remove(taskId);
+        if (!this.#isKnown(taskId)) await this.#options.files.remove(taskId);
       }
     } catch (error) {
       this.#log.warn(

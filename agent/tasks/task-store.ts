@@ -9,6 +9,7 @@
  */
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { jsonWithBytes, parseWithBytes } from '../../proto/rpc/wire-values.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import { readJsonFile, readRebuildableJsonFile, writeJsonFile } from '../../proto/runtime/json-file.ts';
@@ -136,7 +137,7 @@ export class FileTaskStore implements TaskStore {
   put(entry: StoredTask): void {
     const { task, status } = entry;
     this.#write(join(this.#tasks, `${task.id}.json`), () =>
-      JSON.stringify({ task: withoutCredentials(task), status }, bytesToText),
+      jsonWithBytes({ task: withoutCredentials(task), status }),
     );
   }
 
@@ -184,20 +185,6 @@ export class FileTaskStore implements TaskStore {
   }
 
   #read<T>(path: string, consequence: string): Promise<T | undefined> {
-    return readRebuildableJsonFile(path, this.#log, consequence, (text) => JSON.parse(text, textToBytes));
+    return readRebuildableJsonFile(path, this.#log, consequence, (text) => parseWithBytes(text));
   }
-}
-
-const bytesKey = 'shoal.bytes';
-
-function bytesToText(_key: string, value: unknown): unknown {
-  const bytes = value as { type?: string; data?: number[] } | null;
-  return bytes?.type === 'Buffer' && Array.isArray(bytes.data)
-    ? { [bytesKey]: Buffer.from(bytes.data).toString('base64') }
-    : value;
-}
-
-function textToBytes(_key: string, value: unknown): unknown {
-  const text = (value as Record<string, unknown> | null)?.[bytesKey];
-  return typeof text === 'string' ? Buffer.from(text, 'base64') : value;
 }

@@ -9,6 +9,7 @@ import type {
 } from '../../proto/volumes/requests.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { ClusterImages } from '../images/images.ts';
+import type { WireConfig, WireSecret, WireTask } from '../message-conversion.ts';
 import type { LocalVolumes } from './local-volumes.ts';
 
 /** The parts of the agent that handlers may use. */
@@ -25,6 +26,26 @@ export interface VolumeContext {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  /** Absent where no tasks run. */
+  readonly isolated?: IsolatedContainers | undefined;
+}
+
+export interface TaskAssignment {
+  readonly task: WireTask;
+  readonly secrets: readonly WireSecret[];
+  readonly configs: readonly WireConfig[];
+}
+
+/** Containers of tasks that the managers have not assigned. They have no network. */
+export interface IsolatedContainers {
+  /** Starts the task's container, and removes it after `work`. */
+  run(
+    assignment: TaskAssignment,
+    signal: AbortSignal,
+    work: (containerId: string) => Promise<void>,
+  ): Promise<void>;
+  /** Removes what an interrupted `run` has left. */
+  removeContainers(taskId: string): Promise<void>;
 }
 
 export interface VolumeCall<Kind extends VolumeRequestKind> {

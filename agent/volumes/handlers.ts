@@ -1,6 +1,7 @@
 /** The list of the handlers for the leader's requests about volumes. */
 
 import { backupHandlers } from './backup/backup.ts';
+import { loadHandlers } from './backup/load.ts';
 import type { VolumeContext, VolumeHandlers } from './handler-types.ts';
 import { hostHandlers } from './host-handlers.ts';
 import { transferHandlers } from './transfer/transfer.ts';
@@ -10,5 +11,6 @@ export function volumeHandlers(context: VolumeContext): VolumeHandlers {
     ...hostHandlers(context),
     ...transferHandlers(context),
     ...backupHandlers(context),
+    ...loadHandlers(context),
   };
 }

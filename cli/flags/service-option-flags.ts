@@ -108,6 +108,11 @@ export const optionFlags: readonly ScalarFlag[] = [
     'shell command in the task whose output is backed up in place of the files',
   ),
   labelFlag(
+    '--backup-load <command>',
+    'shoal.backup.load',
+    'shell command that loads such a dump from its standard input, for volume restore',
+  ),
+  labelFlag(
     '--autoscale-max <count>',
     'shoal.autoscale.max',
     'enable autoscaling, with this maximum number of tasks',

@@ -19,6 +19,7 @@ export const capabilitiesLabel = 'shoal.agent.abilities';
  * - `port-addresses`: publishes ports on single addresses of its host
  * - `images`: pulls the images that the cluster keeps
  * - `cleanup-plans`: says what a cleanup policy would remove
+ * - `dump-loading`: loads a dump into a database's new volume
  * - `routes`: serves routes with HAProxy
  * - `verified-copies`: computes the digests by which a move compares a volume with its copy
  * - `repository-checks`: checks and repairs the repositories of backups
@@ -34,6 +35,7 @@ export const agentCapabilities = [
   'port-addresses',
   'images',
   'cleanup-plans',
+  'dump-loading',
   'routes',
   'verified-copies',
   'repository-checks',

@@ -129,6 +129,8 @@ export interface ServiceOptions {
   readonly 'backup.dump': string | undefined;
   /** The targets of the mounts that its backups leave out. */
   readonly 'backup.exclude': readonly string[];
+  /** A shell command that loads such a dump from its standard input into an empty server. */
+  readonly 'backup.load': string | undefined;
   /** What answers on the Docker socket that its containers mount. */
   readonly dockerSocket: DockerSocketTarget;
 }
@@ -186,8 +188,9 @@ const options: { readonly [K in keyof ServiceOptions]: Option<ServiceOptions[K]>
   'backup.keep': { absent: defaultRetention, parse: parseKeep },
   'backup.mode': { absent: 'pause', parse: (value) => oneOf(['pause', 'live'], value) },
   'backup.maxPause': { absent: 30_000, parse: parseMaxPause },
-  'backup.dump': { absent: undefined, parse: parseCommand },
   'backup.exclude': { absent: [], parse: (value) => value.split(',').map((one) => parsePath(one.trim())) },
+  'backup.dump': { absent: undefined, parse: shellCommand('writes the dump to its standard output') },
+  'backup.load': { absent: undefined, parse: shellCommand('reads the dump from its standard input') },
   dockerSocket: { absent: 'cluster', parse: (value) => oneOf(dockerSocketTargets, value) },
 };
 
@@ -428,9 +431,11 @@ function parseMaxPause(value: string): number {
   throw new BadOption('must be a duration, such as 10s or 2m, of an hour at most');
 }
 
-function parseCommand(value: string): string {
-  if (value.trim() !== '') return value;
-  throw new BadOption('must be a shell command that writes the dump to its standard output');
+function shellCommand(purpose: string): (value: string) => string {
+  return (value) => {
+    if (value.trim() !== '') return value;
+    throw new BadOption(`must be a shell command that ${purpose}`);
+  };
 }
 
 function parseRotate(value: string): Rotation {

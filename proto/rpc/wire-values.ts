@@ -75,3 +75,26 @@ export function wireTime(milliseconds: number): WireTimestamp {
 export function millisecondsOf(time: WireTimestamp | null | undefined): number {
   return Number(time?.seconds ?? 0) * 1000 + (time?.nanos ?? 0) / 1_000_000;
 }
+
+/** JSON for messages, whose bytes it has in base64. */
+export function jsonWithBytes(value: unknown): string {
+  return JSON.stringify(value, bytesToText);
+}
+
+export function parseWithBytes<T>(json: string): T {
+  return JSON.parse(json, textToBytes);
+}
+
+const bytesKey = 'shoal.bytes';
+
+function bytesToText(_key: string, value: unknown): unknown {
+  const bytes = value as { type?: string; data?: number[] } | null;
+  return bytes?.type === 'Buffer' && Array.isArray(bytes.data)
+    ? { [bytesKey]: Buffer.from(bytes.data).toString('base64') }
+    : value;
+}
+
+function textToBytes(_key: string, value: unknown): unknown {
+  const text = (value as Record<string, unknown> | null)?.[bytesKey];
+  return typeof text === 'string' ? Buffer.from(text, 'base64') : value;
+}

@@ -2,6 +2,7 @@
 import type { RepositoryAccess } from '../backup/backup-secret.ts';
 import type { Snapshot } from '../backup/snapshot-tags.ts';
 import type { Upkeep, UpkeepResult } from '../backup/upkeep.ts';
+import type { ServiceId } from '../objects/ids.ts';
 import type { Retention } from '../options/backup-options.ts';
 import type { ReplaceOperation } from './operations.ts';
 import type { SourceVolume } from './transfer-requests.ts';
@@ -46,6 +47,8 @@ export interface RestoreOperation extends ReplaceOperation {
   Kind: 'restore';
   /** One for each of its volumes. From: the volume that was saved. To: the volume that gets the data. */
   Snapshots: { From: string; To: string; ID: string; Bytes: number }[];
+  /** The snapshots are a dump, which the server of this service and slot loads. From feature version 3. */
+  Load?: { ServiceID: ServiceId; Slot: number };
 }
 
 export interface BackupRequests {

@@ -4,6 +4,7 @@ import type { Labels } from '../objects/objects.ts';
 import type { VolumeMarker } from '../objects/volume.ts';
 import type { BackupRequests } from './backup-requests.ts';
 import type { HostPathsRequest, HostReport } from './host-paths.ts';
+import type { LoadRequests } from './load-requests.ts';
 import type { TransferRequests } from './transfer-requests.ts';
 
 export interface VolumeSize {
@@ -62,7 +63,7 @@ export interface HostRequests {
 }
 
 /** Each member is `kind: { request; response; progress? }`. */
-export interface VolumeRequests extends HostRequests, TransferRequests, BackupRequests {}
+export interface VolumeRequests extends HostRequests, TransferRequests, BackupRequests, LoadRequests {}
 
 export type VolumeRequestKind = keyof VolumeRequests;
 export type VolumeRequestOf<Kind extends VolumeRequestKind> = VolumeRequests[Kind]['request'];

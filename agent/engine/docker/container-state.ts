@@ -9,7 +9,12 @@ export interface InspectAnswer {
   Id: string;
   Name: string;
   Image?: string;
-  Config: HealthConfig & { Labels?: Record<string, string> | null; Tty?: boolean; Hostname?: string };
+  Config: HealthConfig & {
+    Labels?: Record<string, string> | null;
+    Tty?: boolean;
+    Hostname?: string;
+    ExposedPorts?: Record<string, unknown> | null;
+  };
   HostConfig?: {
     LogConfig?: { Config?: Record<string, string> | null };
     Memory?: number;
@@ -67,6 +72,9 @@ export function stateOf(answer: InspectAnswer): ContainerState {
         ? ''
         : lastCheck.Output.trim().slice(-healthOutputLength),
     ...(healthCheck && { healthCheck }),
+    ...(Object.keys(answer.Config.ExposedPorts ?? {}).some((port) => port.endsWith('/tcp')) && {
+      exposesPorts: true,
+    }),
     network: networkOf(answer),
     ports: portsOf(answer.NetworkSettings?.Ports ?? {}),
   };

@@ -1,6 +1,7 @@
 /** Runs the user's dump command in a task. Its output goes to a file first, so that only a complete dump is uploaded. */
 import { mkdir, open } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { ExecCommand } from '../../../proto/engine/exec-command.ts';
 import { frames, streamNumbers } from '../../../proto/engine/stream-frames.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { delay, withTimeout } from '../../../proto/runtime/runtime.ts';
@@ -25,11 +26,7 @@ export async function stageDump(
   { command, containerId }: { readonly command: string; readonly containerId: string },
   staging: string,
 ): Promise<number> {
-  const id = await context.engine.execs.create(containerId, {
-    command: ['/bin/sh', '-c', command],
-    ...{ env: [], user: '', workingDir: '', detachKeys: '' },
-    ...{ stdin: false, stdout: true, stderr: true, tty: false, privileged: false },
-  });
+  const id = await context.engine.execs.create(containerId, shellCommand(command));
   const late = `the dump command did not end within ${dumpTimeoutHours} hours`;
   const { bytes, stderr } = await withTimeout(context, dumpTimeoutHours * 3_600_000, late, (signal) =>
     saveOutput({ ...context, signal }, id, join(staging, dataEntry)),
@@ -38,6 +35,19 @@ export async function stageDump(
   if (exitCode === 0 && bytes > 0) return bytes;
   const what = exitCode === 0 ? 'wrote nothing to its standard output' : `exited with status ${exitCode}`;
   throw new ShoalError('failed-precondition', `the dump command ${what}${stderr && `: ${stderr}`}`);
+}
+
+export function shellCommand(command: string): ExecCommand {
+  return {
+    command: ['/bin/sh', '-c', command],
+    ...{ env: [], user: '', workingDir: '', detachKeys: '' },
+    ...{ stdin: false, stdout: true, stderr: true, tty: false, privileged: false },
+  };
+}
+
+/** Appends `more`, and keeps as much of the end as an error message shows. */
+export function withStderr(stderr: string, more: string): string {
+  return (stderr + more).slice(-stderrLength);
 }
 
 async function saveOutput({ engine, signal }: Context, execId: string, directory: string) {
@@ -55,7 +65,7 @@ async function saveOutput({ engine, signal }: Context, execId: string, directory
       signal.throwIfAborted();
       for await (const { stream: number, data } of frames(stream)) {
         if (number !== streamNumbers.stdout) {
-          stderr = (stderr + data.toString()).slice(-stderrLength);
+          stderr = withStderr(stderr, data.toString());
           continue;
         }
         if (bytes >= checkedBytes) {
@@ -77,11 +87,11 @@ async function saveOutput({ engine, signal }: Context, execId: string, directory
   return { bytes, stderr: stderr.trim().replaceAll('\n', '; ') };
 }
 
-async function exitCodeOf({ engine, clock }: Context, execId: string): Promise<number> {
+export async function exitCodeOf({ engine, clock }: Context, execId: string): Promise<number> {
   for (let attempt = 0; attempt < exitCodeRetries; attempt += 1) {
     const { isRunning, exitCode } = await engine.execs.inspect(execId);
     if (!isRunning) return exitCode;
     await delay(clock, exitCodeRetryMs);
   }
-  throw new ShoalError('unavailable', 'the output of the dump command ended while the command still ran');
+  throw new ShoalError('unavailable', 'the output of the command ended while the command still ran');
 }

@@ -60,7 +60,7 @@ export function addVolumeBackup(volume: Command, context: Context): void {
       if (snapshots.length === 0) printNote(`The backup target has no snapshots of a volume named ${name}.`);
     });
   withWaitFlags(volume.command('restore'), 'restore')
-    .description('restore a volume from a backup')
+    .description('restore a volume from a backup, or load a dump into it')
     .argument('<volume>')
     .argument('[snapshot]', 'the ID of a snapshot', 'latest')
     .option('--node <node>', "the node that gets the data (default: the volume's node)")
@@ -113,7 +113,7 @@ async function restore(context: Context, name: string, wanted: string, flags: Re
   const what = `${Volumes.join(', ')} on node ${Node} from snapshot ${shortId(Snapshot.ID)} of ${timeOf(Snapshot)}`;
   if (!flags.detach) await followOperation(context, Volumes[0] ?? name, ID, progressLine(context, flags));
   print(`${flags.detach ? 'Restoring' : 'Restored'} ${what}.`);
-  if (Snapshot.Mode === 'dump')
+  if (Snapshot.Mode === 'dump' && flags.as && flags.as !== name)
     printNote(`The output of the dump command is the file "${dumpFile}" in that volume.`);
   else if (LeftOut.length > 0) printNote(`Saved at the same time, but not restored: ${LeftOut.join(', ')}.`);
 }

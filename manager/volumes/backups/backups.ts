@@ -16,6 +16,7 @@ import { type BackupOperation, backupServiceOf } from '../../model/volumes/backu
 import { afterCheck, afterFailure, afterSuccess, upkeepOf } from '../../model/volumes/backup-schedule.ts';
 import { lostHosts } from '../../model/volumes/backup-status.ts';
 import { refusalOfSource, sourceOf } from '../../model/volumes/operations.ts';
+import { seriesOf } from '../../model/volumes/records.ts';
 import { liveTasksOf, namesPlacedWith } from '../../model/volumes/users.ts';
 import type { OperationRun } from '../operations/operation-run.ts';
 
@@ -94,7 +95,7 @@ function backupRequest(run: OperationRun<BackupOperation>): BackupRequest {
       ...sourceOf(volume),
       upkeep: upkeepOf(volume.Backup, checks, run.operation.Check, run.context.clock.now()),
       stack: volume.Spec.Labels[stackLabel] ?? '',
-      series: `${volume.ID}-${volume.AssignedGeneration ?? 0}`,
+      series: seriesOf(volume),
     })),
     paused: [...new Set(volumes.flatMap(({ Spec }) => namesPlacedWith(view, Spec.Name)))].filter(
       (name) => !isSlotPin(name),

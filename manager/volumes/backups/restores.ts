@@ -1,24 +1,99 @@
-/** Runs restores of volumes. In: their operations in the records. Out: requests to the node that gets the data. */
+/**
+ * Runs restores of volumes. In: their operations in the records. Out: requests to the node that gets the data. A dump is
+ * loaded into the staging volumes while the tasks are stopped, so no task ever runs on a database that is half loaded.
+ */
+import { shortId } from '../../../proto/backup/snapshot-tags.ts';
+import { asId, type VolumeId } from '../../../proto/objects/ids.ts';
 import type { Volume } from '../../../proto/objects/objects.ts';
+import { serviceOption } from '../../../proto/options/service-options.ts';
+import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
+import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { RestoreOperation } from '../../../proto/volumes/backup-requests.ts';
+import { stagingName } from '../../../proto/volumes/copy-names.ts';
 import { backupCredentials } from '../../model/volumes/backup-credentials.ts';
 import { seriesOf } from '../../model/volumes/records.ts';
 import type { OperationRun } from '../operations/operation-run.ts';
-import { replaceData } from '../operations/replace-data.ts';
+import { type DataSource, replaceData } from '../operations/replace-data.ts';
 import { ask } from './backups.ts';
+import { loadAssignment } from './load-assignment.ts';
 
-export function runRestore(run: OperationRun<RestoreOperation>): Promise<void> {
-  const snapshotOf = ({ Spec }: Volume) => run.operation.Snapshots.find(({ To }) => To === Spec.Name)!;
+type Run = OperationRun<RestoreOperation>;
+
+export function runRestore(run: Run): Promise<void> {
+  const { Load } = run.operation;
   return replaceData(run, {
-    prepare: async (volume) => ({ freeBytes: snapshotOf(volume).Bytes }),
-    async fill(volume, staging) {
-      const { From: name, ID: snapshot } = snapshotOf(volume);
-      const request = () => ({ access: backupCredentials(run.view).access, name, snapshot, staging });
-      await ask(run, run.operation.Target, 'restore', request);
+    prepare: async (volume) => ({ freeBytes: snapshotOf(run, volume).Bytes }),
+    fill: (volume, staging) => download(run, volume, staging),
+    committed(volume) {
+      const At = new Date(run.context.clock.now()).toISOString();
+      return { ...volume, Restored: { Series: seriesOf(volume), At } };
     },
-    committed: (volume) => ({
-      ...volume,
-      Restored: { Series: seriesOf(volume), At: new Date(run.context.clock.now()).toISOString() },
-    }),
+    ...(Load && loadedDump(run, Load)),
   });
+}
+
+function snapshotOf(run: Run, { Spec }: Volume) {
+  return run.operation.Snapshots.find(({ To }) => To === Spec.Name)!;
+}
+
+async function download(run: Run, volume: Volume, staging: string): Promise<void> {
+  const { From: name, ID: snapshot } = snapshotOf(run, volume);
+  const request = () => ({ access: backupCredentials(run.view).access, name, snapshot, staging });
+  await ask(run, run.operation.Target, 'restore', request);
+}
+
+/** The snapshots of all volumes of the operation have the same dump. It gets a staging volume of its own. */
+function loadedDump(run: Run, { ServiceID, Slot }: NonNullable<RestoreOperation['Load']>): DataSource {
+  const { Target, Snapshots } = run.operation;
+  const { From, ID, Bytes } = Snapshots[0]!;
+  const dump = stagingName(run.id, asId<VolumeId>('dump'));
+  const loader = () => {
+    const service = run.view.get('service', ServiceID);
+    const command = service && serviceOption(service.Spec.Labels, 'backup.load');
+    if (service && command) return { service, command };
+    throw new ShoalError('failed-precondition', 'the service or its label shoal.backup.load was removed');
+  };
+  return {
+    async fill(volume) {
+      if (volume.Spec.Name !== From) return;
+      const { Image, PullOptions } = loader().service.Spec.TaskTemplate.ContainerSpec;
+      await run.request(Target, 'pull-image', { image: Image, registryAuth: PullOptions?.RegistryAuth });
+      // The database needs at least as much space again.
+      await run.request(Target, 'create-staging', {
+        name: From,
+        staging: dump,
+        labels: {},
+        freeBytes: 2 * Bytes,
+      });
+      await download(run, volume, dump);
+    },
+    async finish() {
+      const { service, command } = loader();
+      const target = run.view.get('node', Target);
+      if (!target)
+        throw new ShoalError('failed-precondition', 'the target node was removed from the cluster');
+      const mounts = volumeMountsOf(service.Spec, service.ID);
+      const request = {
+        assignment: loadAssignment(run.view, service, Slot, target, run.id),
+        command,
+        dump,
+        volumes: run.volumes().map(({ ID, Spec: { Name } }) => ({
+          name: Name,
+          staging: stagingName(run.id, ID),
+          targets: mounts.filter(({ nameIn }) => nameIn(Slot) === Name).map((mount) => mount.target),
+        })),
+      };
+      try {
+        await run.request(Target, 'load-dump', request, {
+          onProgress: ({ text, bytes, totalBytes }) =>
+            run.report({ Text: text, ...(totalBytes && { Bytes: bytes ?? 0, TotalBytes: totalBytes }) }),
+        });
+      } catch (cause) {
+        if (!isShoalError(cause) || run.signal.aborted) throw cause;
+        const inspect = `shoal volume restore ${From} ${shortId(ID)} --as ${From}_dump`;
+        const message = `${cause.message}. Nothing was replaced. Correct the cause, which may be the label shoal.backup.load of service ${service.Spec.Name}, and restore again. To get the dump as a file, run "${inspect}"`;
+        throw new ShoalError(cause.code, message, { cause });
+      }
+    },
+  };
 }

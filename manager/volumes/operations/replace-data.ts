@@ -27,6 +27,8 @@ export interface DataSource {
   fill(volume: Volume, staging: string): Promise<void>;
   /** Completes the staged data after the tasks have stopped. With it, the owner must stay reachable until then. */
   verify?(volume: Volume, staging: string): Promise<void>;
+  /** Completes the staged data of all volumes after the tasks have stopped, without the owner. */
+  finish?(): Promise<void>;
   /** Throws when the data must no longer be replaced. Called before the tasks are stopped, and for the commit. */
   check?(): void;
   /** Changes each record in the entry that gives it the new data. */
@@ -62,6 +64,7 @@ export async function replaceData<Operation extends ReplaceOperation>(
     await enter('verify', source.verify ? 'copying the rest and verifying' : 'replacing the data');
   }
   if (run.operation.Step === 'verify') {
+    await source.finish?.();
     await stage(run, source.verify);
     await requireOnlyTasks(run);
     await commit(run, source);

@@ -1,6 +1,7 @@
 /**
  * PostgreSQL is backed up under load, and each backup must restore with correct balances. Then all machines are lost, and
  * new ones get the cluster and its data back by the commands of docs/restoring.md. The old machines have restic from Debian.
+ * There a dump is loaded, also after the database's node is lost.
  * With `--all`, the target is an S3 server and the new machines have a newer restic; otherwise it is a shared directory.
  */
 import assert from 'node:assert/strict';
@@ -175,5 +176,91 @@ describe(`lab: backups of PostgreSQL in ${usesS3 ? 'S3' : 'a directory'}, and th
     const { uid, gid, mode } = statSync(join(homeOf(host), 'restored/_data'));
     assert.deepEqual([uid, gid, mode & 0o777], [999, 999, 0o700]);
     assert.ok(statSync(join(homeOf(host), 'restored/_data/PG_VERSION')).isFile());
+  });
+
+  describe('with a dump', () => {
+    const shoal = async (...words: string[]) => (await lab.host(3).shoal(...words)).stdout;
+    const loadWith = (command: string) =>
+      shoal('service', 'update', '--detach', '--backup-load', command, 'shop_db');
+    const answers = async () =>
+      (await shoal('service', 'logs', '--raw', 'client')).split('\n').filter(Boolean);
+
+    before(async () => {
+      const ask = `psql -h db -Atc "select count(*), to_regclass('unfinished') from pgbench_history" 2>&1 | head -n 1`;
+      const place = [
+        '--detach',
+        '--no-resolve-image',
+        '--name',
+        'client',
+        '--constraint',
+        'node.hostname==h3',
+        '--network',
+        'shop_default',
+      ];
+      await shoal(
+        'service',
+        'create',
+        ...place,
+        '--env',
+        'PGCONNECT_TIMEOUT=2',
+        'postgres:lab',
+        'sh',
+        '-c',
+        `while sleep 0.2; do ${ask}; done`,
+      );
+      await runAsRoot(lab.host(3), documented('--backup-load', { "postgres shop'": "postgres'" }));
+      await shoal('volume', 'backup', '--quiet', 'shop_db');
+    });
+
+    it('serves the former data again after a load has failed', async () => {
+      await loadWith('psql -h db -v ON_ERROR_STOP=1 missing');
+      await assert.rejects(
+        runAsRoot(lab.host(3), documented('restore shop_db --force', {})),
+        /load command exited with status 2: .*database "missing" does not exist\. Nothing was replaced/,
+      );
+      assert.equal(await checkBalances(lab.host(4), await databaseContainer(lab.host(3))), transactionsSaved);
+    });
+
+    it('lets no client in before the dump is loaded, when the node is lost and the leader is killed during the load', async () => {
+      const host = lab.host(3);
+      await host.shoalWithInput('create table unfinished ()', 'secret', 'create', 'first.sql', '-');
+      await lab.host(4).powerOff();
+      const load = 'psql -q -v ON_ERROR_STOP=1';
+      const hold = 'touch /tmp/held && until [ -e /tmp/go ]; do sleep 0.1; done';
+      const command = `${load} -f /run/secrets/first.sql -f - && ${hold} && ${load} -c 'drop table unfinished'`;
+      const flags = ['--secret-add', 'first.sql', '--publish-add', 'mode=host,published=15432,target=5432'];
+      await shoal('service', 'update', '--detach', ...flags, '--backup-load', command, 'shop_db');
+      await shoal('volume', 'restore', '--detach', 'shop_db', '--node', 'h3', '--force');
+      const servers = async () => (await host.engine('ps', '-q', '--filter', 'name=shop_db')).stdout.trim();
+      const held = (former?: string) =>
+        waitFor('the load to wait', 120_000, async () => {
+          const id = await servers();
+          return id !== former && (await host.engine('exec', id, 'test', '-e', '/tmp/held')) && id;
+        });
+      const first = await held();
+      await host.killShoald();
+      await host.startShoald();
+      const second = await held(first);
+      const settings = '{{.HostConfig.NetworkMode}} {{len .HostConfig.PortBindings}}';
+      assert.equal((await host.engine('inspect', '--format', settings, second)).stdout.trim(), 'none 0');
+      await assert.rejects(shoal('volume', 'backup', 'shop_db'), /is being restored on node h3/);
+      const complete = `${transactionsSaved}|`;
+      const before = (await answers()).length;
+      await host.engine('exec', second, 'touch', '/tmp/go');
+
+      await waitFor('the client to get the data', 90_000, async () =>
+        (await answers()).slice(before).includes(complete),
+      );
+      assert.deepEqual(
+        new Set((await answers()).filter((line) => /^\d|ERROR/.test(line))),
+        new Set([complete]),
+      );
+      assert.equal(await checkBalances(host, await servers()), transactionsSaved);
+      await waitFor(
+        'the staging volumes to be removed',
+        30_000,
+        async () => !(await host.engine('volume', 'ls', '-q')).stdout.includes('shoal-staging'),
+      );
+    });
   });
 });

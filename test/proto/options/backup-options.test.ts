@@ -66,6 +66,7 @@ describe('options for backups', () => {
     [{ 'shoal.backup': 'true' }, /five fields of cron/],
     [{ 'shoal.backup.max-pause': '0s' }, /must be a duration/],
     [{ 'shoal.backup.dump': ' ' }, /must be a shell command/],
+    [{ 'shoal.backup.load': ' ' }, /must be a shell command that reads the dump/],
     [{ 'shoal.backup.dump': 'x', 'shoal.backup.mode': 'live' }, /mode has no effect with a dump command/],
     [{ 'shoal.backup.mode': 'live', 'shoal.backup.max-pause': '1s' }, /max-pause has no effect/],
     [{ 'shoal.backup.timezone': 'UTC' }, /timezone has no effect without a schedule/],

@@ -38,7 +38,6 @@ import {
   namesRestoredWith,
   nodeForSnapshots,
   type Restored,
-  requireFiles,
   requireObviousChoice,
   restoreChanges,
   snapshotOfRun,
@@ -136,7 +135,6 @@ async function prepareRestore(host: ApiHost, request: Request, wanted: Required<
   const saved = new Map([[from, await snapshotsOf(host, request, from, target)]]);
   const snapshot = chosenSnapshot(from, saved.get(from)!, wanted.Snapshot, where);
   const restored: Restored[] = [{ from, to, snapshot }];
-  requireFiles({ from, to, snapshot });
   for (const name of wanted.Alone || to !== from ? [] : namesRestoredWith(store, from, snapshot)) {
     saved.set(name, await snapshotsOf(host, request, name, target));
     restored.push({ from: name, to: name, snapshot: snapshotOfRun(name, saved.get(name)!, snapshot) });

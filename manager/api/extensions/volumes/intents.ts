@@ -85,9 +85,10 @@ export function volumeRestore(
   const names = restored.map(({ to }) => to);
   const node = nodeName(target);
   const effects = [
-    ...restored.map(({ to, snapshot }) => {
+    ...restored.map(({ from, to, snapshot }) => {
       const recorded = volumeNamed(view, to);
-      const data = `${snapshot.mode === 'dump' ? `the file "${dumpFile}" from ` : ''}snapshot ${shortId(snapshot.id)}`;
+      const dump = from === to ? 'the loaded dump of ' : `the file "${dumpFile}" from `;
+      const data = `${snapshot.mode === 'dump' ? dump : ''}snapshot ${shortId(snapshot.id)}`;
       if (!recorded && nodesWithData(view, to).length === 0)
         return `Creates volume ${to} on node ${node} with ${data}.`;
       const move =

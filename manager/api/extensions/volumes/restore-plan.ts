@@ -4,17 +4,21 @@ import { type Snapshot, shortId, snapshotsMatching } from '../../../../proto/bac
 import type { NewId, NodeId, VolumeId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
 import type { ClusterNode, Volume } from '../../../../proto/objects/objects.ts';
+import { hasCapability } from '../../../../proto/options/agent-capabilities.ts';
+import { serviceOption } from '../../../../proto/options/service-options.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { ago } from '../../../../proto/syntax/duration.ts';
 import { dumpFile, type RestoreOperation } from '../../../../proto/volumes/backup-requests.ts';
 import { stackOfVolume } from '../../../model/access/ownership.ts';
 import type { Change } from '../../../model/change.ts';
+import { requireFeatureVersion } from '../../../model/feature-version.ts';
 import type { View } from '../../../model/view.ts';
+import { backupServiceOf } from '../../../model/volumes/backup-policy.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
 import { damageOf, nodesWithData } from '../../../model/volumes/copies.ts';
 import { keptAs, refusalOfHost, refusalOfOverwrite } from '../../../model/volumes/operations.ts';
 import { newVolume } from '../../../model/volumes/records.ts';
-import { namesPlacedWith } from '../../../model/volumes/users.ts';
+import { boundUsersOf, namesPlacedWith } from '../../../model/volumes/users.ts';
 import { checkUnrecorded } from './archive-plan.ts';
 import { requireNoOperation } from './volume-lookup.ts';
 
@@ -77,7 +81,7 @@ export function requireObviousChoice(
   view: View,
   { from: name, snapshot }: Restored,
   all: readonly Snapshot[],
-  { Node, As, Force, Alone }: Required<RestoreVolumeRequest>,
+  { Node, As, Force, Alone, With }: Required<RestoreVolumeRequest>,
   now: number,
 ): void {
   const { Series, At = '' } = volumeNamed(view, name)?.Restored ?? {};
@@ -86,7 +90,13 @@ export function requireObviousChoice(
   const others = all.filter(({ series }) => series !== '' && series !== snapshot.series);
   const lastOfSeries = others.filter((one) => one === others.findLast(({ series }) => series === one.series));
   if (lastOfSeries.length === 0) return;
-  const flags = [Node && ` --node ${Node}`, As && ` --as ${As}`, Force && ' --force', Alone && ' --alone'];
+  const flags = [
+    Node && ` --node ${Node}`,
+    As && ` --as ${As}`,
+    Force && ' --force',
+    Alone && ' --alone',
+    ...With.map((other) => ` --with ${other}`),
+  ];
   const choice = ({ id, time, node }: Snapshot) =>
     `${shortId(id)}, made ${ago(time, now).toLowerCase()} on node ${node}: "shoal volume restore ${name} ${shortId(id)}${flags.filter(Boolean).join('')}"`;
   const earlier = lastOfSeries.slice(-namedSeries).reverse();
@@ -95,12 +105,36 @@ export function requireObviousChoice(
   );
 }
 
-/** A dump in the place of a database's files would leave it without its data. */
-export function requireFiles({ from, to, snapshot }: Restored): void {
-  if (snapshot.mode !== 'dump' || from !== to) return;
-  refuse(
-    `snapshot ${shortId(snapshot.id)} is the output of a dump command, not the files of volume ${from}. Restore it with "--as NAME": that volume then has the file "${dumpFile}", which you can load with the database's own tool. If the data of ${from} is lost, first start an empty server with "shoal volume assign ${from} NODE --empty" (docs/restoring.md)`,
-  );
+/**
+ * The service that loads the snapshot into `volume`; undefined when the snapshot's files are restored. A dump in the place
+ * of a database's files would leave it without its data.
+ */
+function loaderOf(
+  view: View,
+  { from, to, snapshot }: Restored,
+  volume: Volume,
+  target: ClusterNode,
+): RestoreOperation['Load'] {
+  if (snapshot.mode !== 'dump' || from !== to) return undefined;
+  const users = boundUsersOf(view, to);
+  const service = backupServiceOf(view, volume) ?? users.find(({ isWritable }) => isWritable)?.service;
+  const dump = `snapshot ${shortId(snapshot.id)} is the output of a dump command`;
+  const asFile = `With "--as NAME", a new volume gets the dump as the file "${dumpFile}"`;
+  if (!service)
+    refuse(
+      `${dump}, and no service that could load it mounts volume ${to}. Deploy the database with the label shoal.backup.load and with 0 replicas, restore again, and then scale it up. ${asFile}`,
+    );
+  const { Name, Labels } = service.Spec;
+  if (service !== backupServiceOf(view, volume) || serviceOption(Labels, 'backup.load') === undefined)
+    refuse(
+      `${dump}, and service ${Name} has no label shoal.backup.load with the command that loads it from its standard input. Add the label under "deploy" in the compose file or with a flag, and restore again. For PostgreSQL: "shoal service update --detach --backup-load 'psql -v ON_ERROR_STOP=1 -U postgres' ${Name}". ${asFile}`,
+    );
+  requireFeatureVersion(view, 3, 'loading a dump');
+  if (!hasCapability(target.Description.Engine.Labels, 'dump-loading'))
+    refuse(
+      `the shoald of node ${nodeName(target)} can't load dumps: upgrade it to 0.4.0, or choose another node with --node`,
+    );
+  return { ServiceID: service.ID, Slot: users.find((user) => user.service === service)?.slot ?? 1 };
 }
 
 /** The volumes of the snapshot's run that tasks still mount together with `name`. */
@@ -136,6 +170,7 @@ export function restoreChanges(
     };
     return { volume, isNew: !recorded };
   });
+  const Load = loaderOf(view, restored[0]!, volumes[0]!.volume, target);
   const replaced = volumes
     .filter(({ volume }) => hasData(view, volume))
     .map(({ volume }) => volume.Spec.Name);
@@ -166,6 +201,7 @@ export function restoreChanges(
       Bytes: snapshot.bytes,
     })),
     ...(isForced && { Force: true }),
+    ...(Load && { Load }),
     // A task that started meanwhile would write to an empty volume, which the restore then replaces.
     ...(volumes.some(({ volume }) => volume.IsReserved) && { StopsUsers: true }),
   };

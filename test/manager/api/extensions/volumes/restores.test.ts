@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import type { ManagedCluster } from '../../../../../manager/api/api-host.ts';
 import { seriesOf } from '../../../../../manager/model/volumes/records.ts';
 import type { Snapshot } from '../../../../../proto/backup/snapshot-tags.ts';
+import { capabilitiesLabel } from '../../../../../proto/options/agent-capabilities.ts';
 import type { RestoreOperation } from '../../../../../proto/volumes/backup-requests.ts';
 import { base64, succeeds, TwoStacks } from '../../access/two-stacks.ts';
 import { TestVolumes } from './test-volumes.ts';
@@ -130,6 +131,63 @@ describe('API: restores of volumes', () => {
       await assignEmpty('orders', 'h2');
       save('orders', 'dd', 3);
       assert.match(await refusal('orders', { As: 'other' }), /before that is cc.*The latest is dd/);
+    });
+  });
+
+  describe('of a dump', () => {
+    const Labels = { 'shoal.backup.dump': 'pg_dump', 'shoal.backup.load': 'psql' };
+
+    beforeEach(() => {
+      const Description = structuredClone(cluster.node('h2').Description);
+      Description.Engine.Labels[capabilitiesLabel] = 'volumes';
+      cluster.changeNode('h2', { Description });
+      save('orders', 'aa', 1, { mode: 'dump' });
+    });
+
+    it('lets the service load it, and writes it to a file only with --as', async () => {
+      const { json } = await cluster.create('db', ['orders'], { Labels });
+      assert.match(await refusal('orders'), /has data. Add --force/);
+      await succeeds(restore('orders', { As: 'copy' }));
+      await succeeds(restore('orders', { Force: true }));
+      assert.deepEqual(
+        [operation('copy').Load, operation('orders').Load],
+        [undefined, { ServiceID: json.ID, Slot: 1 }],
+      );
+    });
+
+    it('loads the volume of a replica in the slot of that replica', async () => {
+      cluster.record('shard-2', 'h1');
+      save('shard-2', 'bb', 1, { mode: 'dump' });
+      await cluster.create('db', ['shard-{{.Task.Slot}}'], { Labels, Mode: { Replicated: { Replicas: 2 } } });
+      await succeeds(restore('shard-2', { Force: true }));
+      assert.equal(operation('shard-2').Load?.Slot, 2);
+    });
+
+    it('says how to add the label', async () => {
+      await cluster.create('db', ['orders'], { Labels: { 'shoal.backup.dump': 'pg_dump' } });
+      assert.match(
+        await refusal('orders', { Force: true }),
+        /service db has no label shoal.backup.load.*"shoal service update --detach --backup-load '.*' db"/,
+      );
+    });
+
+    it('needs a service in a new cluster, which may have no replicas', async () => {
+      saved.lost = saved.orders!;
+      assert.match(await refusal('lost', { Node: 'h1' }), /no service that could load it mounts volume lost/);
+      await cluster.create('db', ['lost'], { Labels, Mode: { Replicated: { Replicas: 0 } } });
+      await succeeds(restore('lost', { Node: 'h1' }));
+      assert.ok(operation('lost').Load);
+    });
+
+    it('names the upgrade while the node or a manager is older', async () => {
+      await cluster.create('db', ['orders'], { Labels });
+      assert.match(
+        await refusal('orders', { Force: true, Node: 'h2' }),
+        /node h2 can't load dumps: upgrade it to 0.4.0/,
+      );
+      const { ID: id } = cluster.host.store.cluster()!;
+      cluster.host.apply([{ op: 'merge', kind: 'cluster', id, fields: { FeatureVersion: 2 } }]);
+      assert.match(await refusal('orders', { Force: true }), /^loading a dump .*0\.4\.0/);
     });
   });
 });

@@ -1,0 +1,228 @@
+/**
+ * Turns a dump into the files of a database. In: the leader's request, and the dump in a staging volume. Out: staging
+ * volumes that the service's own server has written, in a container that nothing else can reach.
+ */
+import { createReadStream } from 'node:fs';
+import { chmod, chown, lstat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { frames, streamNumbers } from '../../../proto/engine/stream-frames.ts';
+import { isLocalVolume } from '../../../proto/options/volume-mounts.ts';
+import { parseWithBytes } from '../../../proto/rpc/wire-values.ts';
+import { ShoalError } from '../../../proto/runtime/errors.ts';
+import { runProgram } from '../../../proto/runtime/run-program.ts';
+import { delay, untilAborted } from '../../../proto/runtime/runtime.ts';
+import { dumpFile } from '../../../proto/volumes/backup-requests.ts';
+import { stagingLabel } from '../../../proto/volumes/copy-names.ts';
+import type { LoadRequests } from '../../../proto/volumes/load-requests.ts';
+import { containerOf, stopGraceMs } from '../../engine/container-spec.ts';
+import type { ContainerHealthCheck, ContainerState } from '../../engine/engine.ts';
+import { runHealthCheck } from '../../engine/health-check.ts';
+import type { WireTask } from '../../message-conversion.ts';
+import type { TaskAssignment, VolumeCall, VolumeContext, VolumeHandlers } from '../handler-types.ts';
+import { directoryOf, isEmpty } from '../transfer/data-swap.ts';
+import { takingTurns } from '../turns.ts';
+import { exitCodeOf, shellCommand, withStderr } from './dump.ts';
+
+const probeIntervalMs = 1_000;
+const longestStartMs = 300_000;
+/** For a container that declares neither a port nor a health check, and may be no server at all. */
+const undeclaredStartMs = 5_000;
+const progressIntervalMs = 500;
+const shownLogLines = 4;
+
+/**
+ * Passes when a program listens on all addresses. While the images of PostgreSQL, MySQL and MongoDB initialize a volume,
+ * they run a temporary server that may pass the health check, but listens only on a socket or on the loopback address.
+ */
+const listensCheck: ContainerHealthCheck = {
+  command: [
+    '/bin/sh',
+    '-c',
+    `for file in /proc/net/tcp /proc/net/tcp6; do
+      while read -r _ address _ state _; do
+        case $state$address in 0A${'0'.repeat(8)}:* | 0A${'0'.repeat(32)}:*) exit 0 ;; esac
+      done <$file
+    done; exit 1`,
+  ],
+  timeoutMs: 30_000,
+  hasStartInterval: false,
+};
+
+type Request = LoadRequests['load-dump']['request'];
+type Context = VolumeContext & VolumeCall<'load-dump'>;
+
+export function loadHandlers(context: VolumeContext): VolumeHandlers<keyof LoadRequests> {
+  const inTurn = takingTurns();
+  return {
+    'load-dump': (request, call) =>
+      inTurn(request.dump, () => load({ ...context, ...call }, request)).then(() => ({})),
+  };
+}
+
+async function load(context: Context, request: Request): Promise<void> {
+  const { engine, isolated, signal, progress } = context;
+  if (!isolated) throw new ShoalError('not-supported', 'this node runs no containers');
+  signal.throwIfAborted();
+  const assignment = parseWithBytes<TaskAssignment>(request.assignment);
+  const path = join(await stagingDirectory(context, request.dump), dumpFile);
+  // An earlier attempt may have loaded a part of the dump, and its server may still run.
+  await isolated.removeContainers(assignment.task.id ?? '');
+  for (const volume of request.volumes) await makeEmpty(context, volume);
+  const task = await onStagingVolumes(context, assignment.task, request.volumes);
+  progress({ text: 'starting an empty server' });
+  await isolated.run({ ...assignment, task }, signal, async (id) => {
+    try {
+      await untilReady(context, id);
+      await feed(context, id, request.command, path);
+    } finally {
+      // If the server has ended, that is the cause of whatever else went wrong.
+      if (!signal.aborted) await runningServer(context, id);
+    }
+    progress({ text: 'stopping the server' });
+    await engine.stop(id, stopGraceMs(task));
+  });
+  await requireWritten(context, request.volumes);
+}
+
+async function stagingDirectory({ volumes }: Context, name: string): Promise<string> {
+  const volume = await volumes.inspect(name);
+  if (volume && stagingLabel in volume.labels) return directoryOf(volume);
+  throw new ShoalError('not-found', `the staging volume ${name} was removed`);
+}
+
+/** The engine gives an empty volume the owner that the image has for it. A directory of the host keeps its own. */
+async function makeEmpty(context: Context, { name, staging }: Request['volumes'][number]): Promise<void> {
+  const directory = await stagingDirectory(context, staging);
+  const command = ['find', directory, '-xdev', '-mindepth', '1', '-delete'];
+  const { status, stderr } = await runProgram(command, context, 'findutils');
+  if (status !== 0) throw failure(`${directory} can't be emptied`, stderr);
+  const present = await context.volumes.inspect(name);
+  if (!present?.hostPath || !present.directory) return;
+  const { uid, gid, mode } = await lstat(present.directory);
+  await chown(directory, uid, gid);
+  await chmod(directory, mode);
+}
+
+/** All other volumes and paths of the host are read-only, so that a load that fails has changed nothing. */
+async function onStagingVolumes(
+  context: Context,
+  task: WireTask,
+  staged: Request['volumes'],
+): Promise<WireTask> {
+  const { volumes } = context;
+  const container = containerOf(task);
+  const mounts = (container.mounts ?? []).map(async (mount) => {
+    const { type, source, target = '', readonly, volume_options } = mount;
+    const { staging } = staged.find(({ targets }) => targets.includes(target)) ?? {};
+    if (staging && volumes.directories?.has(staging))
+      return { type: 'BIND' as const, source: await stagingDirectory(context, staging), target, readonly };
+    if (staging) return { ...mount, source: staging };
+    if (!source) return mount;
+    // The engine would create a missing volume, which would then count as a copy of the data.
+    const isLocal =
+      type === 'VOLUME' &&
+      isLocalVolume(volume_options?.driver_config?.name, volume_options?.driver_config?.options ?? {});
+    return isLocal && !(await volumes.inspect(source))
+      ? { ...mount, source: '' }
+      : { ...mount, readonly: true };
+  });
+  return { ...task, spec: { ...task.spec, container: { ...container, mounts: await Promise.all(mounts) } } };
+}
+
+/** Throws with the end of the server's log when it does not run. */
+async function runningServer({ engine, signal }: Context, id: string): Promise<ContainerState> {
+  const state = await engine.inspect(id);
+  if (state.phase === 'running') return state;
+  let log = '';
+  try {
+    const options = { stdout: true, stderr: true, follow: false, tail: shownLogLines };
+    for await (const { data } of engine.logs(id, options, signal))
+      log = withStderr(log, `${Buffer.from(data).toString().trimEnd()}\n`);
+  } catch {
+    // Not every log driver can be read.
+  }
+  const end = state.oomKilled ? 'ran out of memory' : `exited with status ${state.exitCode}`;
+  throw failure(`the server ${end}`, log);
+}
+
+/**
+ * Resolves after two probes in a row have passed, because a server may listen a moment before it accepts clients. After
+ * the time limit the load command is tried anyway: a health check may need the data, and a server may use only a socket.
+ */
+async function untilReady(context: Context, id: string): Promise<void> {
+  const { engine, clock, signal, progress } = context;
+  const { healthCheck, exposesPorts } = await runningServer(context, id);
+  const checks = [healthCheck ?? [], exposesPorts || !healthCheck ? listensCheck : []].flat();
+  const limitMs = healthCheck || exposesPorts ? longestStartMs : undeclaredStartMs;
+  const startedMs = clock.monotonicMs();
+  for (let passes = 0; clock.monotonicMs() - startedMs < limitMs; ) {
+    passes += 1;
+    for (const check of checks) {
+      if ((await untilAborted(runHealthCheck(engine.execs, id, check, clock), signal)).hasPassed) continue;
+      progress({
+        text: `waiting for the server to ${check === listensCheck ? 'open its port' : 'pass its health check'}`,
+      });
+      passes = 0;
+      break;
+    }
+    if (passes === 2) return;
+    await untilAborted(delay(clock, probeIntervalMs), signal);
+  }
+}
+
+async function feed(context: Context, containerId: string, command: string, path: string): Promise<void> {
+  const { engine, clock, signal, progress } = context;
+  const file = await lstat(path).catch(() => undefined);
+  // A link would lead to a file of the host.
+  if (!file?.isFile()) throw failure(`the snapshot has no file "${dumpFile}"`);
+  const id = await engine.execs.create(containerId, { ...shellCommand(command), stdin: true });
+  const stream = await engine.execs.start(id, false);
+  const input = createReadStream(path);
+  const report = (): void => {
+    progress({ text: 'loading the dump', bytes: input.bytesRead, totalBytes: file.size });
+    timer = clock.after(progressIntervalMs, report);
+  };
+  let timer = clock.after(0, report);
+  let stderr = '';
+  const readOutput = async (): Promise<void> => {
+    for await (const { stream: number, data } of frames(stream))
+      if (number !== streamNumbers.stdout) stderr = withStderr(stderr, data.toString());
+  };
+  let readError: Error | undefined;
+  input.once('error', (error) => {
+    readError = error;
+    stream.destroy();
+  });
+  input.pipe(stream);
+  try {
+    // The connection breaks when the command ends before its input does. The exit code says why.
+    await untilAborted(
+      readOutput().catch(() => {}),
+      signal,
+    );
+  } finally {
+    timer.cancel();
+    input.destroy();
+    stream.destroy();
+  }
+  if (readError) throw readError;
+  const exitCode = await exitCodeOf(context, id);
+  if (exitCode !== 0) throw failure(`the load command exited with status ${exitCode}`, stderr);
+  if (!input.readableEnded) throw failure('the load command ended before it had read the whole dump', stderr);
+}
+
+/** A dump is saved for each volume of its service, also for those whose files it does not contain, such as uploads. */
+async function requireWritten(context: Context, staged: Request['volumes']): Promise<void> {
+  for (const { name, staging } of staged) {
+    const present = (await context.volumes.inspect(name))?.directory;
+    if (present === undefined || (await isEmpty(present))) continue;
+    if (!(await isEmpty(await stagingDirectory(context, staging)))) continue;
+    const remedy = staged.length > 1 ? ': restore only the volume of the database, with --alone' : '';
+    throw failure(`the load wrote nothing to volume ${name}, which would lose its files${remedy}`);
+  }
+}
+
+function failure(what: string, output = ''): ShoalError {
+  const text = output.trim().replaceAll('\n', '; ');
+  return new ShoalError('failed-precondition', `${what}${text && `: ${text}`}`);
+}
