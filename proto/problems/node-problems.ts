@@ -49,7 +49,7 @@ export function startRemedy(node: ExaminedNode): Remedy {
   const Host = nodeName(node);
   return {
     Text: `start ${Host}; if only its daemon is stopped`,
-    Command: `systemctl start ${isOurs(node) ? 'shoald' : 'docker'}`,
+    Command: `systemctl start ${node.ManagerStatus || isOurs(node) ? 'shoald' : 'docker'}`,
     Host,
   };
 }
