@@ -278,6 +278,6 @@ export async function requireOneFileSystem({ hostPath, directory }: EngineVolume
   const inner = (await mountPoints()).find((one) => one !== directory && isWithin(directory, one));
   if (inner)
     refuse(
-      `a copy of ${hostPath} would lack the file system that is mounted at ${inner}. Let the service mount the directories beside it and that file system separately`,
+      `a copy of ${hostPath} would lack the file system that is mounted at ${inner}. Let the service mount the directories beside it and that file system separately. The label shoal.backup.exclude leaves it out of backups`,
     );
 }

@@ -28,6 +28,7 @@ import { parseChoice, parseNamed, parseWords } from '../../flags/value-parsers.t
 import { print, printNote } from '../../output/output.ts';
 import { refuseFlags, UsageError } from '../../usage-error.ts';
 import { newRoutes, printNewRoutes } from '../route/new-routes.ts';
+import { warnOfUnsavedImageVolumes } from '../volume/volume-notes.ts';
 import {
   changeService,
   printWarnings,
@@ -134,6 +135,7 @@ export function addCreate(service: Command, context: Context): void {
     const answer = await client.post<CreateAnswer>('/services/create', spec, {}, access.headersOf(image));
     printWarnings(answer.Warnings);
     print(answer.ID);
+    await warnOfUnsavedImageVolumes(client, [spec]);
     await waitForConvergence(context, answer.ID, flags);
     await printNewRoutes(context, newRoutes([], [spec]), flags);
   });

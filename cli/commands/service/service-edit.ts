@@ -1,12 +1,15 @@
 /** Reads a service, changes its spec, writes it back and waits until it has converged: what commands that change one share. */
+
 import type { Command } from 'commander';
 import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import type { PlannedService } from '../../../proto/api/services.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import { optionLabel } from '../../../proto/options/service-options.ts';
 import type { Context } from '../../client/command-context.ts';
 import { waitForService } from '../../output/convergence-progress.ts';
 import { print, printNote } from '../../output/output.ts';
 import { printServices } from '../../output/plan-summary.ts';
+import { warnOfUnsavedImageVolumes } from '../volume/volume-notes.ts';
 
 export interface WaitFlags {
   readonly detach?: boolean;
@@ -81,6 +84,7 @@ async function changeOnce(
   if (isDryRun) {
     printServices(answer.Services ?? []);
     print('Nothing was changed.');
-  }
+  } else if (spec.Labels?.[optionLabel('backup')] !== service.Spec.Labels[optionLabel('backup')])
+    await warnOfUnsavedImageVolumes(client, [spec]);
   return service;
 }

@@ -12,6 +12,7 @@ import { printServices } from '../../output/plan-summary.ts';
 import { newRoutes, printNewRoutes } from '../route/new-routes.ts';
 import { fetchServices } from '../service/service.ts';
 import { printWarnings, type WaitFlags, waitForConvergence } from '../service/service-edit.ts';
+import { warnOfUnsavedImageVolumes } from '../volume/volume-notes.ts';
 
 /** Gets the specs with their resolved images, and the registry credentials by the names of services. */
 export type CompleteSpecs = (
@@ -46,6 +47,7 @@ export async function deployStack(
     .client()
     .put<DeployAnswer>(stackPath(name), body, { planVersion: flags.planVersion });
   printWarnings(done.Warnings);
+  await warnOfUnsavedImageVolumes(context.client(), compiled.services);
   report(done);
   await waitForStack(context, name, done, flags);
   await printNewRoutes(context, routes, flags);

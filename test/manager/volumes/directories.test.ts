@@ -1,5 +1,7 @@
 /** Directories that Compose projects use in place: their records, their services, drains, warnings and access. */
+
 import assert from 'node:assert/strict';
+import type { ManagedCluster } from '../../../manager/api/api-host.ts';
 import { backupServiceOf } from '../../../manager/model/volumes/backup-policy.ts';
 import { reasonToStay, refusalOfNewDirectories } from '../../../manager/model/volumes/directories.ts';
 import { unsavedData } from '../../../manager/model/volumes/mount-warnings.ts';
@@ -8,6 +10,7 @@ import type { NodeId } from '../../../proto/objects/ids.ts';
 import { type Mount, stackLabel } from '../../../proto/objects/objects.ts';
 import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { directoryName, hostPathLabel, projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
+import { runProgram } from '../../cli/clusters/daemon.ts';
 import { labelsOf, succeeds, TwoStacks } from '../api/access/two-stacks.ts';
 import { mountingSpec, TestVolumes, volumeMount } from '../api/extensions/volumes/test-volumes.ts';
 import { TransferCluster } from './operations/transfer-cluster.ts';
@@ -173,6 +176,31 @@ describe('directories that are used in place', () => {
       await move(true);
     } finally {
       await cluster.close();
+    }
+  });
+
+  it('warns in a deploy of the places that a schedule leaves out, also of those that only the image declares', async () => {
+    const stacks = await TwoStacks.start();
+    const api = stacks.local;
+    try {
+      const { host } = new TestVolumes(api);
+      const object = host.store.cluster()!;
+      const Labels = { 'shoal.backup.target': '/mnt/backups', 'shoal.backup.secret': 'backup' };
+      host.apply([
+        { op: 'update', kind: 'cluster', object: { ...object, Spec: { ...object.Spec, Labels } } },
+      ]);
+      const request = async () => ({ paths: ['/db', '/logs', '/cache'] });
+      Object.assign((host.membership() as { cluster: ManagedCluster }).cluster.volumeHosts, { request });
+      const flags =
+        '--backup @daily --backup-exclude /cache --mount src=db,dst=/db --mount type=bind,src=/srv/a,dst=/a';
+      const create = `service create -d --no-resolve-image --name db ${flags} db:1`.split(' ');
+      const { stderr } = await runProgram('shoal', ['-H', `unix://${api.socketPath}`, ...create]);
+      assert.deepEqual(stderr.match(/(?<=backup schedule, but ).*?(?=, so it)/g), [
+        '/srv/a is a bind mount that "shoal compose up" did not deploy',
+        'the VOLUME /logs of its image has no name',
+      ]);
+    } finally {
+      await stacks.close();
     }
   });
 
