@@ -16,7 +16,7 @@ import { oldCopyKeptMs, oldCopyName, timeOfOldCopy } from '../../proto/volumes/c
 import { stackOfVolume } from './access/ownership.ts';
 import type { View } from './view.ts';
 import { claimsOfTask, volumeNamed } from './volumes/claims.ts';
-import { copyOn, damageOf, mayHoldData, ownerName, reportsVolumes } from './volumes/copies.ts';
+import { copyOn, damageOf, isRemovedCopy, mayHoldData, ownerName, reportsVolumes } from './volumes/copies.ts';
 import { candidatesFor } from './volumes/location.ts';
 import { presentUsersOf } from './volumes/present-users.ts';
 import { boundUsersOf, namesPlacedWith } from './volumes/users.ts';
@@ -189,5 +189,6 @@ function statusOf(view: View, node: ClusterNode, name: string): ListedCopy['Stat
   const marker = copy?.Marker;
   if (node.ID === volume?.NodeID && !damageOf(view, volume)) return 'current';
   if (!mayHoldData(copy)) return 'unused';
+  if (isRemovedCopy(view, node, name)) return 'removed';
   return volume && marker?.ID === volume.ID && marker.Generation < volume.Generation ? 'outdated' : 'unknown';
 }

@@ -83,9 +83,10 @@ export interface ListedCopy extends VolumeSize {
   readonly IsNodeDown: boolean;
   /**
    * `outdated`: it was the volume's data before a move, a restore or `assign`. `unused`: it was created for a task that
-   * never started. `unknown`: nothing says how it relates to the volume.
+   * never started. `removed`: it stayed when a volume of this name was removed. `unknown`: nothing says how it
+   * relates to the volume.
    */
-  readonly Status: 'current' | 'outdated' | 'unused' | 'unknown';
+  readonly Status: 'current' | 'outdated' | 'unused' | 'removed' | 'unknown';
 }
 
 /** Data that a move, an import or a restore has replaced. It is kept for a week in a volume with another name. */

@@ -12,7 +12,7 @@ import { printNote } from '../../output/output.ts';
 import { UsageError } from '../../usage-error.ts';
 import { printWarnings } from '../service/service-edit.ts';
 import { readFile } from '../stack/compose-files.ts';
-import { findVolume, getOtherCopies } from '../volume/volume-requests.ts';
+import { findVolume } from '../volume/volume-requests.ts';
 import { type BuildFlags, withBuiltImages } from './builds.ts';
 import { ComposePlugin, type ProjectFlags } from './compose-plugin.ts';
 import { resolveMounts } from './mounts/resolve-mounts.ts';
@@ -193,9 +193,7 @@ async function checkExternalVolumes(
     );
     if (!external || !isMounted) continue;
     const found = await findVolume(context.client(), name);
-    const copies = found && !found.ID ? await getOtherCopies(context.client()) : [];
-    const removed = copies.filter(({ Name, Status }) => Name === name && Status === 'removed');
-    if (found?.ID || (found?.Copies.length ?? 0) > removed.length) continue;
+    if (found?.ID || found?.Copies.some(({ Status }) => Status !== 'removed')) continue;
     refusals.push(
       `volumes.${key}: no node has the external volume ${name}: copy its data with \`shoal volume import\`, or start without data with \`shoal volume assign ${name} NODE --empty\``,
     );

@@ -135,7 +135,7 @@ describe('shoal compose: renamed and removed data', function () {
       await compose('copies', 'down -v --yes'),
       /on w1, .*; on m1, .*stays on node w1, and is not used again/s,
     );
-    assert.deepEqual(await copies(), ['w1 unknown']);
+    assert.deepEqual(await copies(), ['w1 removed']);
     await shoal('service create -q --name again --mount source=copies_data,target=/data db');
     assert.equal(await shoal('service ps again --format {{.Node}}'), 'm1');
   });
