@@ -4,7 +4,7 @@
  * Nothing here deletes a directory that holds a user's data.
  */
 import { readFileSync } from 'node:fs';
-import { chmod, chown, mkdir, readFile, rmdir, stat } from 'node:fs/promises';
+import { mkdir, readFile, rmdir, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import pLimit from 'p-limit';
 import type { Labels } from '../../proto/objects/objects.ts';
@@ -140,17 +140,8 @@ export class HostDirectories {
     // The entry comes first, so that the leader has the folder removed after any crash.
     await this.#change(staging, () => ({ path, labels, staging: { folder, replaces } }));
     await mkdir(folder, { recursive: true, mode: 0o700 });
-    await createLike(replaces, join(folder, '_data'));
+    await mkdir(join(folder, '_data'), { recursive: true });
     await flushDirectory(dirname(folder));
-  }
-
-  /** Deletes what a staging directory has so far. Resolves with the path that its data is for. */
-  async emptyStaging(name: string): Promise<string> {
-    const { path, staging } = this.#entries.get(name) ?? {};
-    if (!path || !staging) throw new ShoalError('not-found', `the staging directory ${name} was removed`);
-    await this.#delete(join(staging.folder, '_data'));
-    await createLike(staging.replaces, join(staging.folder, '_data'));
-    return path;
   }
 
   /** Renames the directory, and gives the staged one its name. It continues correctly after a crash at any point. */
@@ -248,14 +239,6 @@ function volumeOf(name: string, { path, labels, marker, staging }: Entry): Engin
     hostPath: path,
     ...(marker && { marker }),
   };
-}
-
-/** A server that loads a dump and does not run as root has to own its directory. */
-async function createLike(model: string, directory: string): Promise<void> {
-  const found = await stat(model).catch(() => undefined);
-  if (!(await mkdir(directory, { recursive: true })) || !found) return;
-  await chown(directory, found.uid, found.gid);
-  await chmod(directory, found.mode & 0o7777);
 }
 
 function exists(path: string): Promise<boolean> {
