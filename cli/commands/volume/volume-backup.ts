@@ -1,4 +1,5 @@
 /** shoal volume backup, snapshots and restore. */
+
 import type { Command } from 'commander';
 import type {
   ListedSnapshot,
@@ -6,6 +7,7 @@ import type {
   RestoreVolumeResponse,
 } from '../../../proto/api/backups.ts';
 import { shortId } from '../../../proto/backup/snapshot-tags.ts';
+import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { dumpFile } from '../../../proto/volumes/backup-requests.ts';
 import type { StartedOperation } from '../../../proto/volumes/operations.ts';
 import { type Context, collect } from '../../client/command-context.ts';
@@ -115,5 +117,11 @@ async function restore(context: Context, name: string, wanted: string, flags: Re
   print(`${flags.detach ? 'Restoring' : 'Restored'} ${what}.`);
   if (Snapshot.Mode === 'dump' && flags.as && flags.as !== name)
     printNote(`The output of the dump command is the file "${dumpFile}" in that volume.`);
-  else if (LeftOut.length > 0) printNote(`Saved at the same time, but not restored: ${LeftOut.join(', ')}.`);
+  else if (LeftOut.length > 0) {
+    const flagsToAdd =
+      flags.as || flags.alone ? [] : LeftOut.filter(isDirectoryName).map((one) => `--with ${one}`);
+    const advice =
+      flagsToAdd.length > 0 ? ` To restore the directories too, add ${flagsToAdd.join(' ')}` : '';
+    printNote(`Saved at the same time, but not restored: ${LeftOut.join(', ')}.${advice}`);
+  }
 }

@@ -135,7 +135,8 @@ async function prepareRestore(host: ApiHost, request: Request, wanted: Required<
   const saved = new Map([[from, await snapshotsOf(host, request, from, target)]]);
   const snapshot = chosenSnapshot(from, saved.get(from)!, wanted.Snapshot, where);
   const restored: Restored[] = [{ from, to, snapshot }];
-  for (const name of wanted.Alone || to !== from ? [] : namesRestoredWith(store, from, snapshot)) {
+  const others = namesRestoredWith(store, from, snapshot, { target, named: wanted.With });
+  for (const name of wanted.Alone || to !== from ? [] : others) {
     saved.set(name, await snapshotsOf(host, request, name, target));
     restored.push({ from: name, to: name, snapshot: snapshotOfRun(name, saved.get(name)!, snapshot) });
   }

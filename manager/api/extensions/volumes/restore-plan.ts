@@ -137,12 +137,23 @@ function loaderOf(
   return { ServiceID: service.ID, Slot: users.find((user) => user.service === service)?.slot ?? 1 };
 }
 
-/** The volumes of the snapshot's run that tasks still mount together with `name`. */
-export function namesRestoredWith(view: View, name: string, { together }: Snapshot): string[] {
-  const owner = volumeNamed(view, name)?.NodeID;
-  return namesPlacedWith(view, name).filter(
-    (other) => together.includes(other) && (volumeNamed(view, other)?.NodeID ?? owner) === owner,
-  );
+/**
+ * The volumes of the snapshot's run that tasks still mount together with `name`. The restore of an ordinary volume's files
+ * on its own node leaves out the directories of the host that are not `named`, as it did in 0.3.0.
+ */
+export function namesRestoredWith(
+  view: View,
+  name: string,
+  { together, mode }: Snapshot,
+  { target, named }: { readonly target: ClusterNode; readonly named: readonly string[] },
+): string[] {
+  const { NodeID: owner, Path } = volumeNamed(view, name) ?? {};
+  const leavesDirectories = !Path && mode !== 'dump' && target.ID === owner;
+  return namesPlacedWith(view, name).filter((other) => {
+    const volume = volumeNamed(view, other);
+    if (leavesDirectories && volume?.Path && !named.includes(other)) return false;
+    return together.includes(other) && (volume?.NodeID ?? owner) === owner;
+  });
 }
 
 export function snapshotOfRun(name: string, all: readonly Snapshot[], { id, run }: Snapshot): Snapshot {

@@ -101,6 +101,22 @@ describe('API: backups of volumes', () => {
     assert.deepEqual(cluster.volume('shop_eu_data').Spec.Labels, labelsOf('shop_eu'));
   });
 
+  for (const [body, expected] of [
+    [{}, ['pg dd11']],
+    [{ With: ['wal'] }, ['pg dd11', 'wal ee11']],
+    [{ Node: 'h2' }, /Add --with wal/],
+  ] as const) {
+    it(`replaces a directory beside a volume only when it is named: ${JSON.stringify(body)}`, async () => {
+      for (const name of ['pg', 'wal']) cluster.record(name, 'h1');
+      await cluster.create('db', ['pg', 'wal']);
+      cluster.changeVolume('wal', { Path: '/srv/wal' });
+      const answer = restore('pg', { Snapshot: 'dd11', Force: true, ...body });
+      if (expected instanceof RegExp) return void (await refused(answer, 400, expected));
+      await succeeds(answer);
+      assert.deepEqual(restored('pg'), expected);
+    });
+  }
+
   it('restores volumes that are mounted together only from snapshots of one moment', async () => {
     for (const name of ['pg', 'wal']) cluster.record(name, 'h1');
     await cluster.create('db', ['pg', 'wal']);
