@@ -5,12 +5,14 @@ import { shortId } from '../../proto/backup/snapshot-tags.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import type { ClusterNode, Volume } from '../../proto/objects/objects.ts';
+import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { backupSettingsOf, isS3Target } from '../../proto/options/backup-options.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { namedNodes } from '../../proto/problems/examined-nodes.ts';
 import { startRemedy } from '../../proto/problems/node-problems.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { timeOfOldCopy } from '../../proto/volumes/copy-names.ts';
+import { featureVersionOf } from '../model/feature-version.ts';
 import type { View } from '../model/view.ts';
 import { oldCopiesOf } from '../model/volume-descriptions.ts';
 import { backupServiceOf, volumesSavedWith } from '../model/volumes/backup-policy.ts';
@@ -194,8 +196,8 @@ function withoutCopy(scene: Scene): Remedy[] {
 
 function backup({ view, volume, name, reference }: Scene, receivers: readonly ClusterNode[]): Remedy[] {
   const settings = backupSettingsOf(view.cluster()?.Spec.Labels);
-  const [node] = receivers;
-  if (!settings || !node) return [];
+  const [first] = receivers;
+  if (!settings || !first) return [];
   const last = volume.Backup?.LastSuccess;
   // A cluster that was restored from its own backup does not know the backups of volumes that were made after that.
   const knownUntil = Date.parse(last?.At ?? volume.CreatedAt);
@@ -211,14 +213,11 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
         `shoal volume snapshots ${name}`,
       ),
     ];
-  const service = backupServiceOf(view, volume)?.Spec;
-  if (service && serviceOption(service.Labels, 'backup.dump') !== undefined)
-    return [
-      {
-        Text: `its backup of ${timeText(last.At)} is a dump, which you have to load by hand (docs/restoring.md)`,
-        DataFrom: last.At,
-      },
-    ];
+  const node = receivers.find((one) => !dumpObstacle(view, volume, one));
+  if (!node) {
+    const Text = `its backup of ${timeText(last.At)} is a dump; to restore it, ${dumpObstacle(view, volume, first)}, and then look here again`;
+    return [{ Text, DataFrom: last.At }];
+  }
   const isShared = isS3Target(settings.target) || node.ID === volume.NodeID;
   const condition = isShared ? '' : `if ${nodeName(node)} shares ${settings.target}, `;
   const together = volumesSavedWith(view, volume).filter(({ Backup }) => Backup?.LastSuccess?.At === last.At);
@@ -242,6 +241,16 @@ function backup({ view, volume, name, reference }: Scene, receivers: readonly Cl
     readOnly(Text, `shoal volume snapshots ${name}`),
     { ...restore, Text: `${restore.Text}, if it has the right data` },
   ];
+}
+
+/** What has to be done before `node` can load the volume's backups; undefined when it can, or they are no dumps. */
+function dumpObstacle(view: View, volume: Volume, node: ClusterNode): string | undefined {
+  const service = backupServiceOf(view, volume)?.Spec;
+  if (!service || serviceOption(service.Labels, 'backup.dump') === undefined) return undefined;
+  if (featureVersionOf(view) < 3 || !hasCapability(node.Description.Engine.Labels, 'dump-loading'))
+    return `upgrade the managers and ${nodeName(node)} to Shoal 0.4.0 or newer`;
+  if (serviceOption(service.Labels, 'backup.load') !== undefined) return undefined;
+  return `give service ${service.Name} the label shoal.backup.load (docs/restoring.md)`;
 }
 
 function mayLackEarlierData(volume: Volume): boolean {

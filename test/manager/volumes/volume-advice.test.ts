@@ -10,6 +10,7 @@ import { volumeAdviser } from '../../../manager/volumes/volume-advice.ts';
 import type { Remedy } from '../../../proto/api/problems.ts';
 import type { Snapshot } from '../../../proto/backup/snapshot-tags.ts';
 import { stackLabel } from '../../../proto/objects/objects.ts';
+import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { remedyLine } from '../../../proto/problems/remedies.ts';
 import { directoryName, projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import type { RestoreOperation } from '../../../proto/volumes/backup-requests.ts';
@@ -146,8 +147,21 @@ describe('remedies for a volume', function () {
     await cluster.create('db', ['orders'], { Labels: { 'shoal.backup.dump': 'pg_dump' } });
     backUp('aa11', 'dump');
     cluster.markDown('h1');
-    assert.match(ways()[0]!.Text, /is a dump/);
+    assert.match(ways()[0]!.Text, /is a dump.* the label shoal.backup.load/);
     assert.deepEqual(commands(), ['shoal volume assign orders h2 --empty']);
+  });
+
+  it('restores a dump on a node that can load it', async () => {
+    await cluster.create('db', ['orders'], {
+      Labels: { 'shoal.backup.dump': 'pg_dump', 'shoal.backup.load': 'psql' },
+    });
+    backUp('aa11', 'dump');
+    const { Description } = cluster.node('h2');
+    const Engine = { ...Description.Engine, Labels: { [capabilitiesLabel]: 'volumes' } };
+    cluster.changeNode('h2', { Description: { ...Description, Engine } });
+    cluster.markDown('h1');
+    const { Target, Load } = await startRestore(ways()[0]);
+    assert.deepEqual([Target, Load?.Slot], [cluster.node('h3').ID, 1]);
   });
 
   it('does not promise a restore from a damaged repository', async () => {
