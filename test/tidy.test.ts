@@ -316,7 +316,7 @@ describe('tidy', () => {
   it('no file is dead: each is imported, a test, or a program', () => {
     const imported = new Set(files.flatMap((file) => file.imports));
     const programs =
-      /^(cli\/(shoald?|shoal-(names|pause|relay))\.ts|agent\/.*\/digest-program\.ts|test\/.*\.test\.ts|test\/(run|simulate|faults|mutants|scenarios)\.ts|test\/workers\/worker\.ts|test\/bench\/(bench|overload\/overload-program|raft\/store-member-program)\.ts|test\/lab\/cli\.ts|deploy\/(bundle|demo|package\/package)\.ts)$/;
+      /^(cli\/(shoald?|shoal-(names|pause|relay))\.ts|agent\/.*\/digest-program\.ts|test\/.*\.test\.ts|test\/(run|simulate|faults|operator|mutants|scenarios)\.ts|test\/workers\/worker\.ts|test\/bench\/(bench|overload\/overload-program|raft\/store-member-program)\.ts|test\/lab\/cli\.ts|deploy\/(bundle|demo|package\/package)\.ts)$/;
     const usedByProduct = new Set(sources.flatMap((file) => file.imports));
     const dead = files
       .filter((file) => !programs.test(file.path) && file.path !== `${page}page.tsx`)

@@ -74,6 +74,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/nodes/membership': { seconds: 102 },
   'lab/nodes/recovery': { seconds: 49 },
   'lab/nodes/returning': { seconds: 59 },
+  'lab/operator/operator': { seconds: 220 },
   'lab/packages/installations': { seconds: 337 },
   'lab/routes/routes': { seconds: 135, mostlyWaits: true },
   'lab/routes/routes-load': { seconds: 100, needsQuiet: true },

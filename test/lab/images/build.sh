@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # build.sh NAME - makes real programs for the lab out of Debian's packages, without installing them and without a registry.
-#   postgres, nginx, redis, glibc-client, musl-client   a docker-archive with the tag NAME:lab
-#   registry                                            a directory with docker-registry and htpasswd
-#   ssh-server                                          a directory with sshd
+#   postgres, sqlite, nginx, redis, glibc-client, musl-client   a docker-archive with the tag NAME:lab
+#   registry                                                    a directory with docker-registry and htpasswd
+#   ssh-server                                                  a directory with sshd
 # It prints the path of the result. Results are kept in /var/cache/shoal-lab until this file or resolve.c changes.
 set -euo pipefail
 name=${1:?usage: build.sh NAME}
@@ -82,6 +82,12 @@ exec "$@"
 SCRIPT
   environment=',"PGDATA=/var/lib/postgresql/data","PGUSER=postgres"'
   config='"Entrypoint":["docker-entrypoint.sh"],"Cmd":["postgres"],"StopSignal":"SIGINT","ExposedPorts":{"5432/tcp":{}}'
+}
+
+image_sqlite() {
+  unpack sqlite3
+  add_programs "$packages/usr/bin/sqlite3"
+  config='"Cmd":["sh"]'
 }
 
 image_nginx() {

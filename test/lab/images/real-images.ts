@@ -2,6 +2,7 @@
  * Real programs as images, which build.sh makes out of Debian's packages. Every image also has busybox.
  *
  * - postgres: port 5432, trusts the user postgres from everywhere, data in /var/lib/postgresql/data; has psql, pg_isready, pg_dump and pgbench.
+ * - sqlite: has sqlite3.
  * - nginx: port 80, answers with its host name; /etc/nginx/conf.d/default.conf is the place for another server.
  * - redis: port 6379, data in /data; has redis-cli.
  * - glibc-client, musl-client: `resolve NAME` prints the addresses from getaddrinfo, and `resolve NAME COUNT` the median
@@ -12,7 +13,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { repositoryRoot } from '../lab.ts';
 
-export type RealImageName = 'postgres' | 'nginx' | 'redis' | 'glibc-client' | 'musl-client';
+export type RealImageName = 'postgres' | 'sqlite' | 'nginx' | 'redis' | 'glibc-client' | 'musl-client';
 
 async function build(name: string): Promise<string> {
   const { stdout } = await promisify(execFile)(join(repositoryRoot, 'test/lab/images/build.sh'), [name]);

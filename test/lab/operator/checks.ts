@@ -1,0 +1,170 @@
+/** Compares the data, the containers that run and what the CLI reports with the model. */
+import assert from 'node:assert/strict';
+import { waitFor } from '../lab.ts';
+import { nowMs } from './client.ts';
+import {
+  hostNames,
+  isReachable,
+  liveHosts,
+  type Model,
+  runs,
+  type Store,
+  storeNamed,
+  usableHosts,
+  withStores,
+  writesToPartialData,
+  wrongRows,
+} from './model.ts';
+import type { Operator } from './operator.ts';
+import { projectName, webReplicas } from './project.ts';
+
+/** How long the cluster may take to reach the model's state, and its reports to follow. */
+export const settleMs = 120_000;
+
+interface VolumeRow {
+  readonly Name: string;
+  readonly Node: string;
+  readonly Users: string;
+  readonly State: string;
+}
+
+function assertSame(what: string, actual: readonly string[], expected: readonly string[]): true {
+  const [found, wanted] = [actual, expected].map((lines) => [...lines].sort().join(', '));
+  assert.ok(found === wanted, `${what}:\n  found:    ${found}\n  expected: ${wanted}`);
+  return true;
+}
+
+/** Also learns the hosts that the cluster has chosen, and the names of the volumes. */
+export async function checkState(operator: Operator): Promise<void> {
+  await waitForNodes(operator);
+  operator.model = await waitFor('the containers and their status', settleMs, async () => {
+    const model = withVolumes(operator.model, await operator.list<VolumeRow>('shoal volume ls'));
+    await checkContainers(operator, model);
+    return model;
+  });
+  const { model } = operator;
+  await Promise.all(
+    model.stores.filter((store) => runs(model, store)).map((store) => checkData(operator, store)),
+  );
+}
+
+export async function waitForNodes(operator: Operator): Promise<void> {
+  const { off, drained } = operator.model;
+  const expected = hostNames.map(
+    (host) =>
+      `${host} ${host === off ? 'Down Unreachable' : 'Ready Reachable'} ${host === drained ? 'Drain' : 'Active'}`,
+  );
+  await waitFor('the status of the nodes', settleMs, async () => {
+    const { output } = await operator.shell(
+      `shoal node ls --format '{{.Hostname}} {{.Status}} {{.ManagerStatus}} {{.Availability}}'`,
+    );
+    const lines = output.replace('Leader', 'Reachable').split('\n');
+    return assertSame(
+      'node ls',
+      lines.filter((line) => !line.startsWith('Warning')),
+      expected,
+    );
+  });
+}
+
+/** Checks the rows of `volume ls`, and returns the model with the names and hosts that they show. */
+function withVolumes(model: Model, rows: readonly VolumeRow[]): Model {
+  const listed = rows
+    .map(({ Name, Node, Users, State }) => `\n  ${Name} on ${Node}, ${State}, used by ${Users}`)
+    .join('');
+  return withStores(model, model.stores, (store) => {
+    const user = new RegExp(`\\b${projectName}_${model.settings[store.name]!.service}\\b`);
+    const isOfStore = ({ Name, Users }: VolumeRow) => (model.isUp ? user.test(Users) : Name === store.volume);
+    const row = rows.find((one) => isOfStore(one) && !one.Name.startsWith('slot:'));
+    const wrong = `volume ls is wrong about ${store.name}, whose data is ${store.data} (${store.host ?? 'any host'}):${listed}`;
+    if (store.data === 'absent') {
+      assert.notEqual(row?.State, 'ready', wrong);
+      return {};
+    }
+    const state = store.data === 'lost' ? 'node-removed' : isReachable(model, store) ? 'ready' : 'node-down';
+    assert.equal(row?.State, state, wrong);
+    if (store.data === 'lost') return {};
+    assert.ok((store.host ? [store.host] : usableHosts(model)).includes(row.Node), wrong);
+    return { host: row.Node, volume: row.Name };
+  });
+}
+
+/** The engines say which containers run, and `compose ps` has to agree with them. */
+async function checkContainers(operator: Operator, model: Model): Promise<void> {
+  const onHosts = liveHosts(model).map(async (host) => {
+    const format = '{{.Label "com.docker.swarm.service.name"}}';
+    const { stdout } = await operator.machines.host(host).engine('ps', '--format', format);
+    return stdout
+      .split('\n')
+      .flatMap((name) => (name ? [`${name.slice(projectName.length + 1)} on ${host}`] : []));
+  });
+  const containers = (await Promise.all(onHosts)).flat();
+  const stores = model.stores.filter((store) => runs(model, store));
+  assertSame(
+    'the containers that run',
+    containers.map((one) => (usableHosts(model).some((host) => one === `web on ${host}`) ? 'web' : one)),
+    [
+      ...stores.map(({ name, host }) => `${model.settings[name]!.service} on ${host}`),
+      ...Array<string>(model.isUp ? webReplicas : 0).fill('web'),
+    ],
+  );
+  const rows = await operator.list<{ Service: string; Node: string }>(
+    `shoal compose -p ${projectName} ps --status running`,
+  );
+  assertSame(
+    'compose ps',
+    rows.map(({ Service, Node }) => `${Service} on ${Node}`),
+    containers,
+  );
+}
+
+/** Reads the store through the route of each host that is up. Wrong data fails the check at once. */
+async function checkData({ model, client }: Operator, { name, contents }: Store): Promise<void> {
+  const { release, setting } = model.settings[name]!;
+  const sinceMs = nowMs();
+  // Later steps have nothing to lose unless writes are acknowledged.
+  await waitFor(`${name} to acknowledge a write`, settleMs, () =>
+    client.writesTo(name).some(({ sentMs, answer }) => answer && sentMs > sinceMs),
+  );
+  for (const host of liveHosts(model)) {
+    const atMs = nowMs();
+    const { rows, isDamaged } = await waitFor(`${name} to answer through ${host}`, settleMs, async () => {
+      const answer = await client.read(name, host);
+      assertSame(`the version of ${name}`, [answer.version!], [`release ${release}, setting ${setting}`]);
+      return answer;
+    });
+    const { missing, unexpected } = wrongRows(contents, client.writesTo(name), rows, atMs);
+    assert.ok(
+      missing.length === 0,
+      `${name} has lost ${rowsText(missing)} that it had acknowledged, and has ${rowsText(rows)}`,
+    );
+    assert.ok(
+      unexpected.length === 0,
+      `${name} has ${rowsText(unexpected)} of data that was replaced or removed`,
+    );
+    assert.ok(
+      !isDamaged,
+      `${name} has started on a damaged file: it had written zeros to the last 8 kB, which has other bytes now`,
+    );
+  }
+}
+
+/** No store may have served between the two models with empty or half loaded data. */
+export function checkAnswersSince({ model, client }: Operator, before: Model, sinceMs: number): void {
+  for (const { name, contents } of model.stores) {
+    const writes = writesToPartialData(
+      storeNamed(before, name).contents,
+      contents,
+      client.writesTo(name),
+      sinceMs,
+    );
+    assert.ok(
+      writes.length === 0,
+      `${name} has acknowledged writes while it lacked its data: ${JSON.stringify(writes)}`,
+    );
+  }
+}
+
+function rowsText(rows: readonly number[]): string {
+  return rows.length === 0 ? 'no rows' : `${rows.length} rows (sent from ${rows[0]} to ${rows.at(-1)} ms)`;
+}

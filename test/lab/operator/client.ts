@@ -1,0 +1,95 @@
+/** The project's client: it writes rows to all stores through the route all the time, and records the answers. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { get } from 'node:http';
+import { text } from 'node:stream/consumers';
+import { setTimeout as rest } from 'node:timers/promises';
+import type { Lab } from '../lab.ts';
+import { labFile } from '../routes/routes-lab.ts';
+import { hostNames, type Write } from './model.ts';
+import { routeHost } from './project.ts';
+
+const pauseMs = 500;
+const writeTimeoutMs = 3_000;
+const readTimeoutMs = 10_000;
+
+/** Only the switch reaches the hosts. This program runs there, and connects a socket file to port 80 of each host. */
+const relay = `
+  const { connect, createServer } = require('node:net');
+  const { pipeline } = require('node:stream');
+  for (const host of process.argv.slice(2))
+    createServer((client) => pipeline(client, connect(80, host), client, () => {})).listen(process.argv[1] + host);
+  console.log('listening');`;
+
+/** The clock of writes and of the model. */
+export function nowMs(): number {
+  return Math.round(performance.now());
+}
+
+export class Client {
+  readonly #writes = new Map<string, Write[]>();
+  readonly #sockets: string;
+  #isOver = false;
+
+  private constructor(sockets: string) {
+    this.#sockets = sockets;
+  }
+
+  /** The relay ends with the lab. */
+  static async start(lab: Lab, stores: readonly string[]): Promise<Client> {
+    const client = new Client(labFile(lab, 'route-'));
+    const words = ['exec', 'sw', process.execPath, '-e', relay, client.#sockets, ...hostNames];
+    const child = spawn(lab.scriptPath, words, { env: lab.environment, stdio: ['ignore', 'pipe', 'ignore'] });
+    await once(child.stdout, 'data', { signal: AbortSignal.timeout(60_000) });
+    child.stdout.destroy();
+    child.unref();
+    for (const store of stores) void client.#keepWriting(store);
+    return client;
+  }
+
+  writesTo(store: string): readonly Write[] {
+    return this.#writes.get(store)!;
+  }
+
+  /** Asks a store for its state through the route of `host`. */
+  async read(store: string, host: string) {
+    const [version, file, ...rows] = await this.#request(host, store, readTimeoutMs);
+    return { version, isDamaged: file !== 'intact', rows: rows.map(Number) };
+  }
+
+  stop(): void {
+    this.#isOver = true;
+  }
+
+  async #keepWriting(store: string): Promise<void> {
+    const writes: Write[] = [];
+    this.#writes.set(store, writes);
+    while (!this.#isOver) {
+      const sentMs = nowMs();
+      const at = writes.push({ sentMs }) - 1;
+      const host = hostNames[at % hostNames.length]!;
+      const lines = await this.#request(host, `${store}?${sentMs}`, writeTimeoutMs).catch(() => undefined);
+      if (lines) writes[at] = { sentMs, answer: { atMs: nowMs(), rows: Number(lines[0]) } };
+      await rest(pauseMs);
+    }
+  }
+
+  /** Resolves with the lines of a complete answer. */
+  async #request(host: string, path: string, timeoutMs: number): Promise<string[]> {
+    const request = get({
+      socketPath: this.#sockets + host,
+      path: `/cgi-bin/forward/${path}`,
+      headers: { Host: routeHost },
+      agent: false,
+      signal: AbortSignal.timeout(timeoutMs),
+    });
+    // An error after the response has begun also fails the reading of its body.
+    request.on('error', () => {});
+    const [response] = await once(request, 'response');
+    const lines = (await text(response)).trim().split('\n');
+    if (lines.pop() === 'done') return lines;
+    throw new Error(
+      `the route on ${host} gave no complete answer of ${path} (status ${response.statusCode})`,
+    );
+  }
+}

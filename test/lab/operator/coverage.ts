@@ -1,0 +1,75 @@
+/** Which combinations of operation, image, mount and condition have run, and the choice of the next step. Pure. */
+import type { SeededRandom } from '../../simulation/effects/random.ts';
+import type { Model, StoreKind } from './model.ts';
+import { type OperationName, operations, type Step, storesOf } from './operations.ts';
+
+const conditions = ['all up', 'one down'] as const;
+const names = Object.keys(operations) as OperationName[];
+/** The weight of a step with a new combination. That of other steps is 1. */
+const newWeight = 12;
+
+export type Coverage = ReadonlySet<string>;
+
+function keyOf(operation: OperationName, { image, mount }: StoreKind, condition: string): string {
+  return `${operation}: ${image} image, ${mount}, ${condition}`;
+}
+
+export function combinationsOf(model: Model, step: Step): string[] {
+  const stores = operations[step.operation].concerns?.(model) ?? storesOf(model, step);
+  return stores.map((store) => keyOf(step.operation, store, conditions[model.off ? 1 : 0]));
+}
+
+/** Chooses an operation and then one of its steps, and prefers those with combinations that have not run. */
+export function nextStep(
+  model: Model,
+  covered: Coverage,
+  random: SeededRandom,
+  without: readonly string[],
+): Step {
+  const isNew = (step: Step) => combinationsOf(model, step).some((key) => !covered.has(key));
+  const choices = names
+    .filter((operation) => !without.includes(operation))
+    .flatMap((operation) => {
+      const steps = operations[operation].targets(model).map((target) => ({ operation, ...target }));
+      const fresh = steps.filter(isNew);
+      if (fresh.length > 0) return Array<Step[]>(newWeight).fill(fresh);
+      // Most operations need a project that is up.
+      return steps.length === 0 ? [] : Array<Step[]>(operation === 'up' ? 3 * newWeight : 1).fill(steps);
+    });
+  const steps = choices[random.integer(choices.length)]!;
+  return steps[random.integer(steps.length)]!;
+}
+
+/** A table with a line for each operation and a column for each kind of store. */
+export function coverageText(stores: readonly StoreKind[], covered: Coverage): string {
+  const row = (first: string, cells: readonly string[]) =>
+    [first.padEnd(26), ...cells.map((cell) => cell.padEnd(16))].join('').trimEnd();
+  const lines = names
+    .filter((operation) => operation !== 'activate')
+    .map((operation) => ({
+      operation,
+      cells: stores.map((store) =>
+        conditions
+          .filter((condition) => (operations[operation].condition ?? condition) === condition)
+          .map((condition) => (covered.has(keyOf(operation, store, condition)) ? condition.slice(4) : '-')),
+      ),
+    }));
+  const marks = lines.flatMap(({ cells }) => cells.flat());
+  return [
+    row(
+      '',
+      stores.map(({ image }) => image),
+    ),
+    row(
+      '',
+      stores.map(({ mount }) => mount),
+    ),
+    ...lines.map(({ operation, cells }) =>
+      row(
+        operation,
+        cells.map((cell) => cell.join(' ')),
+      ),
+    ),
+    `${marks.filter((mark) => mark !== '-').length} of ${marks.length} combinations have run (up: all nodes up, down: one node down).`,
+  ].join('\n');
+}

@@ -1,0 +1,266 @@
+/**
+ * What must be true of the project after a sequence of operations: where each store's data is, and which of the
+ * client's writes it contains. Pure.
+ */
+
+export const images = ['registry', 'built'] as const;
+export const mounts = [
+  'named volume',
+  './data in place',
+  'new ./data',
+  'image VOLUME',
+  'absolute path',
+] as const;
+export const hostNames = ['h1', 'h2', 'h3'] as const;
+
+/** A service that keeps rows in one mount. */
+export interface StoreKind {
+  readonly name: string;
+  readonly image: (typeof images)[number];
+  readonly mount: (typeof mounts)[number];
+  /** Other stores use SQLite. */
+  readonly isPostgres?: true;
+  /** The host that has the store's directory before the first deploy. */
+  readonly firstHost?: string;
+}
+
+/** One row that the client has sent. The time of sending is the row's value. */
+export interface Write {
+  readonly sentMs: number;
+  /** Absent unless the store has acknowledged the write. `rows` is the number of rows that the store had then. */
+  readonly answer?: { readonly atMs: number; readonly rows: number };
+}
+
+export interface Interval {
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+/** Data contains the acknowledged writes of its certain periods, and may contain the writes of its other periods. */
+export type Contents = readonly (Interval & { readonly isCertain: boolean })[];
+
+export interface Store extends StoreKind {
+  /** `lost`: its node was removed from the cluster. */
+  readonly data: 'absent' | 'present' | 'lost';
+  /** Undefined while the cluster may choose the host. */
+  readonly host: string | undefined;
+  /** The name that `volume ls` has last shown. */
+  readonly volume?: string;
+  readonly contents: Contents;
+  /** The latest comes first. */
+  readonly snapshots: readonly { readonly id: string; readonly contents: Contents }[];
+  /** Whether the volume was removed or assigned since its last restore. A restore then has to name its snapshot. */
+  readonly hasStartedAgain?: boolean;
+  readonly archive?: Contents;
+  /** The data that stayed on a host that was off when the store got other data. */
+  readonly outdated?: Readonly<Record<string, Contents>>;
+}
+
+/** What the compose file says about a store. */
+export interface ServiceSettings {
+  readonly service: string;
+  readonly release: number;
+  readonly setting: number;
+}
+
+export type Settings = Readonly<Record<string, ServiceSettings>>;
+
+export interface Model {
+  readonly stores: readonly Store[];
+  readonly settings: Settings;
+  /** The project's directory on the workstation. */
+  readonly folder: string;
+  readonly isUp: boolean;
+  /** The last deployments with different settings, the current one first. */
+  readonly deployments: readonly { readonly number: string; readonly settings: Settings }[];
+  readonly off?: string | undefined;
+  readonly drained?: string | undefined;
+}
+
+export function firstModel(kinds: readonly StoreKind[]): Model {
+  return {
+    stores: kinds.map((kind) => ({
+      ...kind,
+      data: 'absent',
+      host: kind.firstHost,
+      contents: from(0),
+      snapshots: [],
+    })),
+    settings: Object.fromEntries(kinds.map(({ name }) => [name, { service: name, release: 1, setting: 1 }])),
+    folder: 'shop',
+    isUp: false,
+    deployments: [],
+  };
+}
+
+export function storeNamed({ stores }: Model, name: string): Store {
+  return stores.find((store) => store.name === name)!;
+}
+
+export function isHostDirectory({ mount }: StoreKind): boolean {
+  return mount === './data in place' || mount === 'absolute path';
+}
+
+export function liveHosts({ off }: Model): string[] {
+  return hostNames.filter((host) => host !== off);
+}
+
+export function usableHosts(model: Model): string[] {
+  return liveHosts(model).filter((host) => host !== model.drained);
+}
+
+export function storesOn({ stores }: Model, host: string | undefined): Store[] {
+  return stores.filter((store) => store.data === 'present' && host !== undefined && store.host === host);
+}
+
+/** Whether the node with the store's data is up. */
+export function isReachable({ off }: Model, { data, host }: Store): boolean {
+  return data === 'present' && (host === undefined || host !== off);
+}
+
+export function runs(model: Model, store: Store): boolean {
+  return (
+    model.isUp && isReachable(model, store) && (store.host === undefined || store.host !== model.drained)
+  );
+}
+
+/** Whether all nodes are up and all services of the project run. */
+export function isHealthy(model: Model): boolean {
+  const isWell = (store: Store) => (model.isUp ? runs(model, store) : store.data !== 'lost');
+  return model.off === undefined && model.stores.every(isWell);
+}
+
+export function withStores(
+  model: Model,
+  stores: readonly Store[],
+  change: (store: Store) => Partial<Store>,
+): Model {
+  const isChanged = ({ name }: Store) => stores.some((store) => store.name === name);
+  return { ...model, stores: model.stores.map((one) => (isChanged(one) ? { ...one, ...change(one) } : one)) };
+}
+
+export function withSettings(
+  model: Model,
+  stores: readonly Store[],
+  change: (old: ServiceSettings, store: Store) => Partial<ServiceSettings>,
+): Model {
+  const changed = stores.map((store) => {
+    const old = model.settings[store.name]!;
+    return [store.name, { ...old, ...change(old, store) }];
+  });
+  return { ...model, settings: { ...model.settings, ...Object.fromEntries(changed) } };
+}
+
+export function started(model: Model): Model {
+  const absent = model.stores.filter(({ data }) => data === 'absent');
+  return withStores({ ...model, isUp: true }, absent, () => ({ data: 'present' }));
+}
+
+export function stopped(model: Model): Model {
+  return { ...model, isUp: false, deployments: [] };
+}
+
+/** `down -v` keeps what Compose would keep as a directory. */
+export function removedWithVolumes({ stores }: Model): Store[] {
+  return stores.filter(({ mount }) => mount === 'named volume' || mount === 'image VOLUME');
+}
+
+export function removed(model: Model, stores: readonly Store[], { toMs }: Interval): Model {
+  return withStores(model, stores, () => ({
+    data: 'absent',
+    host: undefined,
+    contents: from(toMs),
+    outdated: {},
+    hasStartedAgain: true,
+  }));
+}
+
+/** A drain leaves the directories of the host. */
+export function drained(model: Model, host: string): Model {
+  const moved = storesOn(model, host).filter((store) => !isHostDirectory(store));
+  return withStores({ ...model, drained: host }, moved, () => ({ host: undefined }));
+}
+
+/** A new machine has taken the place of `host`. */
+export function withNewMachine(model: Model, host: string): Model {
+  const [off, drained] = [model.off, model.drained].map((one) => (one === host ? undefined : one));
+  return withStores({ ...model, off, drained }, storesOn(model, host), () => ({
+    data: 'lost',
+    host: undefined,
+  }));
+}
+
+/** The contents of a copy that was made at some time of `interval`. */
+export function copied(contents: Contents, { fromMs, toMs }: Interval): Contents {
+  const before = contents.map((period) => ({ ...period, toMs: Math.min(period.toMs, fromMs) }));
+  return [...before, { fromMs, toMs, isCertain: false }];
+}
+
+/** `output` is that of `volume backup`. */
+export function backedUp(model: Model, store: Store, result: Interval & { readonly output: string }): Model {
+  const id = /saved as snapshot (\w+)/.exec(result.output)![1]!;
+  return withStores(model, [store], ({ contents, snapshots }) => ({
+    snapshots: [{ id, contents: copied(contents, result) }, ...snapshots],
+  }));
+}
+
+/** At some time of `interval`, the store has got `contents` on `host`. */
+export function replaced(
+  model: Model,
+  store: Store,
+  contents: Contents,
+  interval: Interval,
+  host = store.host,
+): Model {
+  return withStores(model, [store], (old) => ({
+    data: 'present',
+    host,
+    contents: [...contents, ...copied([], interval), ...from(interval.toMs)],
+    ...(old.host &&
+      old.host !== host && { outdated: { ...old.outdated, [old.host]: copied(old.contents, interval) } }),
+  }));
+}
+
+function from(fromMs: number): Contents {
+  return [{ fromMs, toMs: Number.POSITIVE_INFINITY, isCertain: true }];
+}
+
+/** The rows that a store must have at `atMs`. */
+export function requiredRows(contents: Contents, writes: readonly Write[], atMs: number): number[] {
+  const isRequired = ({ sentMs, answer }: Write) =>
+    answer &&
+    contents.some(
+      ({ fromMs, toMs, isCertain }) => isCertain && sentMs > fromMs && answer.atMs < Math.min(toMs, atMs),
+    );
+  return writes.filter(isRequired).map(({ sentMs }) => sentMs);
+}
+
+/** Compares the rows that a store has returned with its contents. The request for them was sent at `atMs`. */
+export function wrongRows(
+  contents: Contents,
+  writes: readonly Write[],
+  rows: readonly number[],
+  atMs: number,
+) {
+  // A write without an answer can take effect at any later time.
+  const isAllowed = ({ sentMs, answer }: Write) =>
+    contents.some(({ fromMs, toMs }) => sentMs <= toMs && (answer === undefined || answer.atMs >= fromMs));
+  const [found, allowed] = [new Set(rows), new Set(writes.filter(isAllowed).map(({ sentMs }) => sentMs))];
+  return {
+    missing: requiredRows(contents, writes, atMs).filter((row) => !found.has(row)),
+    unexpected: rows.filter((row) => !allowed.has(row)),
+  };
+}
+
+/** The writes since `sinceMs` that a store has acknowledged with less data than it had before and has afterwards. */
+export function writesToPartialData(
+  before: Contents,
+  after: Contents,
+  writes: readonly Write[],
+  sinceMs: number,
+) {
+  const least = Math.min(
+    ...[before, after].map((contents) => requiredRows(contents, writes, sinceMs).length),
+  );
+  return writes.filter(({ sentMs, answer }) => sentMs > sinceMs && answer && answer.rows <= least);
+}

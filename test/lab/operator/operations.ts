@@ -1,0 +1,370 @@
+/** What an operator does, as the manual describes it. A new feature adds its operations to the table `operations`. */
+import assert from 'node:assert/strict';
+import { renameSync } from 'node:fs';
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { waitFor } from '../lab.ts';
+import { checkState, waitForNodes } from './checks.ts';
+import {
+  backedUp,
+  copied,
+  drained,
+  images,
+  isHostDirectory,
+  isReachable,
+  liveHosts,
+  type Model,
+  removed,
+  removedWithVolumes,
+  replaced,
+  runs,
+  type Store,
+  started,
+  stopped,
+  storeNamed,
+  storesOn,
+  usableHosts,
+  withNewMachine,
+  withSettings,
+  withStores,
+} from './model.ts';
+import type { Operator } from './operator.ts';
+import { projectName, releases, webReplicas } from './project.ts';
+import { followAdvice } from './remedies.ts';
+
+/** An operation with what it is applied to. */
+export interface Step extends Target {
+  readonly operation: OperationName;
+}
+
+interface Target {
+  readonly store?: string;
+  /** All stores with this kind of image. */
+  readonly image?: Store['image'];
+  readonly host?: string;
+}
+
+interface Operation {
+  /** What it can be applied to now. */
+  targets(model: Model): Target[];
+  /** The stores that a step counts for in the coverage. By default, those of its target. */
+  concerns?(model: Model): Store[];
+  /** Set if the operation exists in only one of the two conditions. */
+  readonly condition?: 'all up' | 'one down';
+  /** `store` is the first of the step's `stores`. */
+  run(operator: Operator, on: { store: Store; stores: readonly Store[]; host: string }): Promise<unknown>;
+}
+
+const build = '--build --quiet-build';
+
+const once = (isPossible: boolean): Target[] => (isPossible ? [{}] : []);
+const eachHost = (hosts: readonly (string | undefined)[]): Target[] =>
+  hosts.flatMap((host) => (host ? [{ host }] : []));
+const eachStore = ({ stores }: Model, isPossible: (store: Store) => unknown): Target[] =>
+  stores.filter(isPossible).map(({ name }) => ({ store: name }));
+const eachImage = ({ isUp }: Model): Target[] => (isUp ? images.map((image) => ({ image })) : []);
+const hasVolume = ({ data, volume }: Store) => data === 'present' && volume !== undefined;
+const hasSnapshot = ({ snapshots }: Store) => snapshots.length > 0;
+const drainable = (model: Model) => (model.drained ? [] : eachHost(liveHosts(model)));
+const fullName = ({ settings }: Model, { name }: Store) => `${projectName}_${settings[name]!.service}`;
+
+/** Each store with its own host if that can run it, or else with each host that can. */
+function placesFor(model: Model, isPossible: (store: Store) => unknown): Target[] {
+  const usable = usableHosts(model);
+  return model.stores
+    .filter((store) => store.volume && isPossible(store))
+    .flatMap(({ name, host = '' }) =>
+      (usable.includes(host) ? [host] : usable).map((one) => ({ store: name, host: one })),
+    );
+}
+
+/** Deploys the project as `next` has it. After a refusal, the operator takes the change of the files back. */
+async function up(operator: Operator, next: Model, flags = '', mayBeRefused = false): Promise<void> {
+  const model = started(next);
+  // `up` waits for the replicas that can't run, and has deployed the project when it gives up.
+  const waits = model.stores.some((store) => !runs(model, store));
+  const command =
+    `shoal compose up --with-registry-auth --wait ${waits ? '--wait-timeout 5 ' : ''}${flags}`.trim();
+  operator.edit(next);
+  const isRefusable = mayBeRefused || model.stores.some(({ data }) => data === 'lost');
+  if (
+    await operator.attempt(command, isRefusable, () => model, waits ? /and the deploy continues/ : undefined)
+  )
+    await recordDeployment(operator);
+  else operator.edit();
+}
+
+async function recordDeployment(operator: Operator): Promise<void> {
+  const history = await operator.list<{ Number: string }>(`shoal stack history ${projectName}`);
+  const { settings, deployments } = operator.model;
+  const number = String(Math.max(...history.map((row) => Number.parseInt(row.Number, 10) || 0)));
+  const earlier = deployments.filter((one) => !isDeepStrictEqual(one.settings, settings));
+  // A stack keeps its last 11 deployments.
+  const kept = earlier.filter((one) => Number(number) - Number(one.number) < 10);
+  operator.model = { ...operator.model, deployments: [{ number, settings }, ...kept].slice(0, 2) };
+}
+
+async function renameService(operator: Operator, store: Store): Promise<void> {
+  const service = `${operator.model.settings[store.name]!.service}x`;
+  const next = withSettings(operator.model, [store], () => ({ service }));
+  const flags = `${build} --remove-orphans`;
+  if (store.mount !== 'image VOLUME') return up(operator, next, flags, !isReachable(next, store));
+  // Such a volume is named after its service. As with Compose, the new service would start empty.
+  await up(operator, next, `${flags} --scale ${service}=0`);
+  const volume = `${projectName}_${service}.data.1`;
+  await operator.run(
+    `shoal volume export ${store.volume} - | shoal volume import --node ${store.host} ${volume} -`,
+  );
+  await operator.run(`shoal volume rm ${store.volume}`);
+  const withoutPast = withStores(operator.model, [store], () => ({ volume, snapshots: [], outdated: {} }));
+  await up(operator, { ...withoutPast, deployments: [] });
+}
+
+function move(operator: Operator, store: Store, host: string): Promise<boolean> {
+  const mayBeRefused = !isReachable(operator.model, store) || !usableHosts(operator.model).includes(host);
+  // The host may still have data from before a restore, which a move replaces only when it is told to.
+  const force = store.outdated?.[host] ? ' --force' : '';
+  return operator.attempt(`shoal volume move ${store.volume} ${host}${force}`, mayBeRefused, (model) =>
+    withStores(model, [store], () => ({ host })),
+  );
+}
+
+async function drain(operator: Operator, host: string): Promise<void> {
+  const directories = storesOn(operator.model, host).filter(isHostDirectory);
+  const output = await operator.run(`shoal node drain ${host} --move-volumes`, (model) =>
+    drained(model, host),
+  );
+  for (const { volume } of directories)
+    assert.ok(output.includes(volume!), `the drain does not say that ${volume} stays:\n${output}`);
+  await checkState(operator);
+}
+
+async function reboot(operator: Operator, host: string): Promise<void> {
+  operator.log(`${host} reboots`);
+  await operator.machines.shutDown(host);
+  await operator.machines.boot(host);
+}
+
+function activate(operator: Operator, host: string): Promise<string> {
+  return operator.run(`shoal node update --availability active ${host}`, (model) => ({
+    ...model,
+    drained: undefined,
+  }));
+}
+
+async function replaceManager(operator: Operator, host: string): Promise<void> {
+  const { machines } = operator;
+  const other = usableHosts(operator.model).find((one) => one !== host)!;
+  const isOn = operator.model.off !== host;
+  if (isOn) {
+    await drain(operator, host);
+    for (const store of storesOn(operator.model, host)) await move(operator, store, other);
+  }
+  await operator.run(`shoal node demote ${host}`);
+  if (isOn) {
+    await waitFor(`${host} to leave as a worker`, 60_000, () => machines.host(host).shoal('swarm', 'leave'));
+    await machines.shutDown(host);
+    await waitFor(`${host} to be down`, 60_000, async () => {
+      const { stdout } = await operator.shell(`shoal node inspect --format '{{.Status.State}}' ${host}`);
+      return stdout.trim() === 'down';
+    });
+  }
+  await operator.run(`shoal node rm ${host}`);
+  operator.log(`a new machine joins as ${host}`);
+  machines.erase(host);
+  await machines.boot(host);
+  await machines.joinAsManager(host, other);
+  operator.model = withNewMachine(operator.model, host);
+}
+
+const table = {
+  up: {
+    targets: (model) => once(!model.isUp),
+    // The project's data may be on the node that is down.
+    run: (operator) => up(operator, operator.model, build, operator.model.off !== undefined),
+  },
+  down: {
+    targets: (model) => once(model.isUp),
+    run: (operator) => operator.run('shoal compose down', stopped),
+  },
+  'down -v': {
+    targets: (model) => once(model.isUp),
+    run(operator) {
+      const stores = removedWithVolumes(operator.model);
+      const mayBeRefused = stores.some((store) => !isReachable(operator.model, store));
+      return operator.attempt('shoal compose down -v --yes', mayBeRefused, (model, interval) =>
+        removed(stopped(model), stores, interval),
+      );
+    },
+  },
+  deploy: {
+    targets: eachImage,
+    run(operator, { stores }) {
+      const next = withSettings(operator.model, stores, ({ release }, { image }) => ({
+        release: image === 'built' ? release + 1 : releases.find((one) => one !== release)!,
+      }));
+      return up(operator, next, build);
+    },
+  },
+  change: {
+    targets: eachImage,
+    run: (operator, { stores }) =>
+      up(
+        operator,
+        withSettings(operator.model, stores, ({ setting }) => ({ setting: setting + 1 })),
+      ),
+  },
+  'rename service': {
+    targets: (model) =>
+      eachStore(model, (store) => runs(model, store) || (model.isUp && store.mount !== 'image VOLUME')),
+    run: (operator, { store }) => renameService(operator, store),
+  },
+  'rename directory': {
+    targets: (model) => once(model.isUp),
+    run(operator) {
+      const { home } = operator.machines.workstation;
+      const folder = operator.model.folder === projectName ? 'renamed' : projectName;
+      renameSync(join(home, operator.model.folder), join(home, folder));
+      operator.model = { ...operator.model, folder };
+      return up(operator, operator.model);
+    },
+  },
+  'roll back': {
+    targets: (model) => once(model.deployments.length > 1),
+    concerns: ({ stores, settings, deployments }) =>
+      stores.filter(({ name }) => !isDeepStrictEqual(settings[name], deployments[1]?.settings[name])),
+    async run(operator) {
+      const { number, settings } = operator.model.deployments[1]!;
+      await operator.run(`shoal stack rollback --detach --to ${number} ${projectName}`, (model) => ({
+        ...model,
+        settings,
+      }));
+      operator.edit();
+      await recordDeployment(operator);
+    },
+  },
+  scale: {
+    targets: eachImage,
+    async run(operator, { stores }) {
+      const detach = stores.every((store) => runs(operator.model, store)) ? '' : '--detach ';
+      for (const replicas of [0, 1]) {
+        const counts = stores.map((store) => `${fullName(operator.model, store)}=${replicas}`).join(' ');
+        await operator.run(
+          `shoal service scale ${detach}${counts} ${projectName}_web=${webReplicas + 1 - replicas}`,
+        );
+      }
+    },
+  },
+  move: {
+    targets: (model) =>
+      model.stores
+        .filter(hasVolume)
+        .flatMap(({ name, host }) =>
+          liveHosts(model).flatMap((one) => (one === host ? [] : [{ store: name, host: one }])),
+        ),
+    run: (operator, { store, host }) => move(operator, store, host),
+  },
+  'back up': {
+    targets: (model) => eachStore(model, hasVolume),
+    run(operator, { store }) {
+      // A dump needs a task.
+      const isPossible = (store.isPostgres ? runs : isReachable)(operator.model, store);
+      return operator.attempt(`shoal volume backup ${store.volume}`, !isPossible, (model, result) =>
+        backedUp(model, store, result),
+      );
+    },
+  },
+  restore: {
+    targets: (model) => placesFor(model, hasSnapshot),
+    run(operator, { store, host }) {
+      const { id, contents } = store.snapshots[0]!;
+      const command = `shoal volume restore ${store.volume} ${store.hasStartedAgain ? id : 'latest'} --force${host === store.host ? '' : ` --node ${host}`}`;
+      // A dump is loaded by the service.
+      const mayBeRefused = store.isPostgres === true && !operator.model.isUp;
+      return operator.attempt(command, mayBeRefused, (model, interval) =>
+        replaced(model, store, contents, interval, host),
+      );
+    },
+  },
+  export: {
+    targets: (model) => eachStore(model, hasVolume),
+    run(operator, { store }) {
+      const command = `shoal volume export --stop ${store.volume} ~/new.tar && mv ~/new.tar ~/${store.name}.tar`;
+      return operator.attempt(command, !isReachable(operator.model, store), (model, interval) =>
+        withStores(model, [store], ({ contents }) => ({ archive: copied(contents, interval) })),
+      );
+    },
+  },
+  import: {
+    targets: (model) => placesFor(model, ({ archive }) => archive),
+    run: (operator, { store, host }) =>
+      operator.run(
+        `shoal volume import ${store.volume} ~/${store.name}.tar --force${host === store.host ? '' : ` --node ${host}`}`,
+        (model, interval) => replaced(model, store, store.archive!, interval, host),
+      ),
+  },
+  drain: { targets: drainable, run: (operator, { host }) => drain(operator, host) },
+  activate: {
+    targets: (model) => eachHost([model.drained]),
+    concerns: () => [],
+    run: (operator, { host }) => activate(operator, host),
+  },
+  'drain and reboot': {
+    targets: drainable,
+    async run(operator, { host }) {
+      await drain(operator, host);
+      await reboot(operator, host);
+      await waitForNodes(operator);
+      await activate(operator, host);
+    },
+  },
+  reboot: {
+    targets: (model) => eachHost(liveHosts(model)),
+    run: (operator, { host }) => reboot(operator, host),
+  },
+  'lose power': {
+    targets: (model) => eachHost(liveHosts(model).filter((host) => host !== model.drained)),
+    async run(operator, { host }) {
+      operator.log(`${host} loses power`);
+      await operator.machines.host(host).powerOff();
+      // A second host comes back at once, because the cluster has no quorum without it.
+      if (operator.model.off) await operator.machines.boot(host);
+      else operator.model = { ...operator.model, off: host };
+    },
+  },
+  'power on': {
+    targets: (model) => eachHost([model.off]),
+    condition: 'one down',
+    async run(operator, { host }) {
+      await operator.machines.boot(host);
+      operator.model = { ...operator.model, off: undefined };
+    },
+  },
+  'stop waiting for the node': {
+    targets: (model) => eachHost(model.isUp ? [model.off] : []),
+    condition: 'one down',
+    run: (operator) => followAdvice(operator, { waitsForNode: false }),
+  },
+  'replace manager': {
+    targets(model) {
+      if (!model.off) return drainable(model);
+      return model.isUp && storesOn(model, model.off).every(hasSnapshot) ? eachHost([model.off]) : [];
+    },
+    run: (operator, { host }) => replaceManager(operator, host),
+  },
+} satisfies Record<string, Operation>;
+
+export type OperationName = keyof typeof table;
+export const operations: Readonly<Record<OperationName, Operation>> = table;
+
+/** The stores that a step names, or else those of its host, or else all. */
+export function storesOf(model: Model, { store, image, host }: Step): readonly Store[] {
+  if (store) return [storeNamed(model, store)];
+  if (image) return model.stores.filter((one) => one.image === image);
+  return host ? storesOn(model, host) : model.stores;
+}
+
+export function perform(operator: Operator, step: Step): Promise<unknown> {
+  const stores = storesOf(operator.model, step);
+  return operations[step.operation].run(operator, { store: stores[0]!, stores, host: step.host ?? '' });
+}

@@ -1,0 +1,69 @@
+/** Performs steps on a new cluster, and checks the data, the status and doctor's advice after each step. */
+import type { Lab } from '../lab.ts';
+import { checkAnswersSince, checkState } from './checks.ts';
+import { Client, nowMs } from './client.ts';
+import { type Coverage, combinationsOf } from './coverage.ts';
+import { Machines } from './machines.ts';
+import { firstModel, type Model, type StoreKind } from './model.ts';
+import { perform, type Step } from './operations.ts';
+import { Operator } from './operator.ts';
+import { followAdvice } from './remedies.ts';
+
+export class OperatorRun {
+  readonly #operator: Operator;
+  readonly #log: (line: string) => void;
+  readonly #covered = new Set<string>();
+  #count = 0;
+
+  private constructor(operator: Operator, log: (line: string) => void) {
+    this.#operator = operator;
+    this.#log = log;
+  }
+
+  /** `lab` has four hosts. */
+  static async start(
+    lab: Lab,
+    stores: readonly StoreKind[],
+    print: (line: string) => void,
+  ): Promise<OperatorRun> {
+    const log = (line: string) => print(`${String(nowMs()).padStart(8)} ms  ${line}`);
+    const model = firstModel(stores);
+    const machines = await Machines.prepare(lab, model);
+    const client = await Client.start(
+      lab,
+      stores.map(({ name }) => name),
+    );
+    const operator = new Operator(machines, client, model, (line) => log(`    ${line}`));
+    operator.edit();
+    return new OperatorRun(operator, log);
+  }
+
+  get model(): Model {
+    return this.#operator.model;
+  }
+
+  get covered(): Coverage {
+    return this.#covered;
+  }
+
+  async step(step: Step): Promise<void> {
+    const operator = this.#operator;
+    const [before, sinceMs] = [operator.model, nowMs()];
+    const conditions = [
+      before.off && `${before.off} is off`,
+      before.drained && `${before.drained} is drained`,
+      !before.isUp && 'the project is down',
+    ];
+    this.#count += 1;
+    this.#log(`${this.#count}. ${[Object.values(step).join(' '), ...conditions].filter(Boolean).join('; ')}`);
+    await perform(operator, step);
+    await checkState(operator);
+    checkAnswersSince(operator, before, sinceMs);
+    await followAdvice(operator, { waitsForNode: true });
+    for (const combination of combinationsOf(before, step)) this.#covered.add(combination);
+  }
+
+  stop(): void {
+    this.#operator.client.stop();
+  }
+}

@@ -1,0 +1,53 @@
+/** A fixed sequence of the steps that `npm run operator` chooses at random, with four of its stores. */
+import { workstationMissing } from '../clients/workstation.ts';
+import { Lab } from '../lab.ts';
+import { isOldestRsyncMissing } from '../volumes/rsync-versions.ts';
+import { hostNames, storeNamed } from './model.ts';
+import { OperatorRun } from './operator-run.ts';
+import { allStores } from './project.ts';
+
+describe('lab: an operator', function () {
+  // Each test continues with the cluster of the one before.
+  this.bail(true);
+  let lab: Lab;
+  let run: OperatorRun;
+
+  const hostOf = (store: string) => storeNamed(run.model, store).host!;
+  const otherHost = (store: string) => hostNames.find((host) => host !== hostOf(store))!;
+
+  before(async function () {
+    if (workstationMissing() || isOldestRsyncMissing()) return this.skip();
+    lab = await Lab.up(4, 'shoal-operator');
+    run = await OperatorRun.start(lab, allStores.slice(0, 4), console.log);
+    await run.step({ operation: 'up' });
+  });
+
+  after(() => {
+    run?.stop();
+    return lab?.down();
+  });
+
+  for (const host of hostNames) {
+    it(`loses no write, and doctor finds nothing, when ${host} is drained and rebooted`, () =>
+      run.step({ operation: 'drain and reboot', host }));
+  }
+
+  it('keeps a directory on its new node when the stack is rolled back to before the move', async () => {
+    await run.step({ operation: 'deploy', image: 'built' });
+    await run.step({ operation: 'move', store: 'app', host: otherHost('app') });
+    await run.step({ operation: 'roll back' });
+  });
+
+  it('restores a dump while its node is off, and keeps that data when the node returns', async () => {
+    await run.step({ operation: 'back up', store: 'db' });
+    const host = hostOf('db');
+    await run.step({ operation: 'lose power', host });
+    await run.step({ operation: 'restore', store: 'db', host: otherHost('db') });
+    await run.step({ operation: 'power on', host });
+  });
+
+  it('starts with the directory and with empty volumes after down -v', async () => {
+    await run.step({ operation: 'down -v' });
+    await run.step({ operation: 'up' });
+  });
+});

@@ -1,0 +1,121 @@
+/** The operator: runs `shoal` on the workstation, and keeps the model of what the commands must have done. */
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { writeFiles } from '../../cli/compose/project-folder.ts';
+import { type Client, nowMs } from './client.ts';
+import type { Machines } from './machines.ts';
+import { type Interval, liveHosts, type Model } from './model.ts';
+import { projectFiles } from './project.ts';
+
+const commandLimitSeconds = 240;
+/** A refusal names a command, a flag, or what to do with a node. */
+const wayOut = /\bshoal [a-z]+ |\s--[a-z]+|\b(start (the|that) node|start it|try again)\b/i;
+
+export interface Result extends Interval {
+  readonly isDone: boolean;
+  readonly stdout: string;
+  /** Standard output and standard error. */
+  readonly output: string;
+}
+
+/** The model after a command that has worked. */
+type Effect = (model: Model, result: Result) => Model;
+
+export class Operator {
+  readonly machines: Machines;
+  readonly client: Client;
+  readonly log: (line: string) => void;
+  model: Model;
+
+  constructor(machines: Machines, client: Client, model: Model, log: (line: string) => void) {
+    this.machines = machines;
+    this.client = client;
+    this.model = model;
+    this.log = log;
+  }
+
+  /** Writes the project's files as `model` has them. */
+  edit(model = this.model): void {
+    const { home } = this.machines.workstation;
+    writeFiles(join(home, model.folder), projectFiles(model, home));
+  }
+
+  /** Runs a command line in the project's directory, with a manager that is up. */
+  async shell(command: string): Promise<Result> {
+    const { model, machines } = this;
+    const manager = machines.host(liveHosts(model).find((host) => host !== model.drained)!);
+    const words = [
+      `SHOAL_HOST=unix://${manager.shoalSocket}`,
+      'timeout',
+      `${commandLimitSeconds}`,
+      'sh',
+      '-c',
+    ];
+    const fromMs = nowMs();
+    const ended: { stdout: string; stderr: string; code?: number } = await machines.workstation
+      .run(model.folder, 'env', ...words, command)
+      .catch((error) => error);
+    const output = `${ended.stdout}${ended.stderr}`.trim();
+    assert.notEqual(ended.code, 124, `\`${command}\` has not ended in ${commandLimitSeconds} s:\n${output}`);
+    return { isDone: ended.code === undefined, stdout: ended.stdout, output, fromMs, toMs: nowMs() };
+  }
+
+  /** The rows of a command that lists objects. */
+  async list<Row>(command: string): Promise<Row[]> {
+    const { isDone, stdout, output } = await this.shell(`${command} --format json`);
+    assert.ok(isDone, `\`${command}\` has failed:\n${output}`);
+    return stdout.split('\n').flatMap((line) => (line ? [JSON.parse(line) as Row] : []));
+  }
+
+  /** Runs a command that has to work. Resolves with its output. */
+  async run(command: string, effect: Effect = (model) => model): Promise<string> {
+    this.log(`$ ${command}`);
+    const result = await this.shell(command);
+    assert.ok(result.isDone, `\`${command}\` has failed:\n${result.output}`);
+    this.model = effect(this.model, result);
+    return result.output;
+  }
+
+  /**
+   * Runs a command, and resolves with whether it has worked. It may be refused only if `mayBeRefused` is set, and then
+   * it must change nothing and name a way out. `hasWorked` recognizes a command that has made its change and then failed.
+   */
+  async attempt(
+    command: string,
+    mayBeRefused: boolean,
+    effect: Effect,
+    hasWorked?: RegExp,
+  ): Promise<boolean> {
+    const before = mayBeRefused ? await this.#configuration() : undefined;
+    this.log(`$ ${command}`);
+    const result = await this.shell(command);
+    if (result.isDone || hasWorked?.test(result.output)) {
+      this.model = effect(this.model, result);
+      return true;
+    }
+    assert.ok(before, `\`${command}\` has failed:\n${result.output}`);
+    this.log(`refused: ${result.output.split('\n').at(-1)}`);
+    assert.match(result.output, wayOut, `\`${command}\` was refused without a way out:\n${result.output}`);
+    const after = await this.#configuration();
+    const changes = [...before, ...after].filter((line) => !(before.includes(line) && after.includes(line)));
+    assert.deepEqual(
+      changes,
+      [],
+      `\`${command}\` was refused:\n${result.output}\nIt has changed:\n${changes.join('\n')}`,
+    );
+    return false;
+  }
+
+  /** What a refused command must leave as it is. The checks after the step look at the data. */
+  async #configuration(): Promise<string[]> {
+    const { isDone, stdout, output } = await this.shell(
+      [
+        `shoal node ls --format '{{.Hostname}} {{.Availability}}'`,
+        `shoal volume ls --format '{{.Name}} {{.Node}}'`,
+        `shoal service ls -q | xargs -r shoal service inspect --format '{{json .Spec}}'`,
+      ].join(' && '),
+    );
+    assert.ok(isDone, output);
+    return stdout.split('\n');
+  }
+}

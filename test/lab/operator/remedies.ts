@@ -1,0 +1,134 @@
+/** Asks `shoal doctor`, runs the commands that it recommends, and checks that they end the problems. */
+import assert from 'node:assert/strict';
+import type { Finding } from '../../../cli/diagnosis/finding.ts';
+import { waitFor } from '../lab.ts';
+import { checkAnswersSince, checkState, settleMs } from './checks.ts';
+import { nowMs } from './client.ts';
+import {
+  backedUp,
+  type Contents,
+  isHealthy,
+  type Model,
+  removed,
+  replaced,
+  runs,
+  withStores,
+} from './model.ts';
+import type { Operator, Result } from './operator.ts';
+import { projectName } from './project.ts';
+
+/** What a recommended command does to the model. The checks show whether another command changes anything. */
+function effectOf(command: string, model: Model, result: Result): Model {
+  const [, noun, verb, ...words] = command.split(' ');
+  const host = words.find((word) => /^h\d$/.test(word));
+  if (noun === 'node' && command.includes('--availability active')) return { ...model, drained: undefined };
+  const store = model.stores.find(({ volume }) => words.includes(volume!));
+  if (noun !== 'volume' || !store) return model;
+  const withData = (contents: Contents | undefined) =>
+    replaced(
+      model,
+      store,
+      contents ?? assert.fail(`the model knows no data for \`${command}\``),
+      result,
+      host,
+    );
+  switch (verb) {
+    case 'move':
+      return withStores(model, [store], () => ({ host }));
+    case 'backup':
+      return backedUp(model, store, result);
+    case 'rm':
+      return removed(model, [store], result);
+    case 'restore':
+      return withData((store.snapshots.find(({ id }) => words.includes(id)) ?? store.snapshots[0])?.contents);
+    case 'assign': {
+      const assigned = withData(words.includes('--empty') ? [] : store.outdated?.[host!]);
+      return withStores(assigned, [store], () => ({ hasStartedAgain: true }));
+    }
+    default:
+      return model;
+  }
+}
+
+function textOf(findings: readonly Finding[]): string {
+  return findings.map((finding) => JSON.stringify(finding)).join('\n');
+}
+
+async function askDoctor(operator: Operator): Promise<Finding[]> {
+  const { stdout, output } = await operator.shell('shoal doctor --format json');
+  assert.ok(stdout.startsWith('['), `doctor has failed:\n${output}`);
+  return JSON.parse(stdout);
+}
+
+/** Waits until doctor reports the node that is down and the services that can't run, and no other node or service. */
+function trueFindings(operator: Operator): Promise<Finding[]> {
+  const { model } = operator;
+  const waiting = model.stores.filter((store) => model.isUp && !runs(model, store));
+  const services = waiting.map(({ name }) => `service ${projectName}_${model.settings[name]!.service}`);
+  const required = [...services, ...(model.off ? [model.off] : [])];
+  const volumes = model.stores.filter((store) => !runs(model, store)).map(({ volume }) => `volume ${volume}`);
+  const allowed = isHealthy(model) ? [] : [...required, ...volumes, 'cluster'];
+  return waitFor('doctor to report what is wrong, and nothing else', settleMs, async () => {
+    const findings = await askDoctor(operator);
+    // The model knows neither backups that have failed nor the pins of slots. Their remedies must still end them.
+    const isModelled = ({ where, kind }: Finding) => kind !== 'backup' && !where.startsWith('volume slot:');
+    const untrue = findings.filter((one) => isModelled(one) && !allowed.includes(one.where));
+    const missing = required.filter(
+      (one) => !findings.some(({ where, planned }) => where === one && !planned),
+    );
+    assert.ok(untrue.length === 0, `doctor reports:\n${textOf(untrue)}`);
+    assert.ok(
+      missing.length === 0,
+      `doctor does not report ${missing.join(', ')}, only:\n${textOf(findings)}`,
+    );
+    return findings;
+  });
+}
+
+/** The first command that changes something. Starting a host and removing it are operations of their own. */
+function commandFor({ off }: Model, advice: Finding['advice'], waitsForNode: boolean): string | undefined {
+  const { Command = '', Host } =
+    advice.find((one) => one.Command && !one.IsReadOnly && !(off && one.Host === off)) ?? {};
+  assert.equal(Host, undefined, `doctor recommends \`${Command}\` on ${Host}, which has no fault`);
+  const isPostponed =
+    /node (demote|rm)/.test(Command) || (waitsForNode && /volume (restore|assign|rm)/.test(Command));
+  return Command === '' || (off && isPostponed) ? undefined : Command;
+}
+
+/**
+ * Runs the best command of each problem, until no problem has one. An operator who `waitsForNode` leaves the data of
+ * a host that is off where it is, and keeps that host in the cluster.
+ */
+export async function followAdvice(
+  operator: Operator,
+  { waitsForNode }: { waitsForNode: boolean },
+): Promise<void> {
+  const followed = new Set<string>();
+  for (;;) {
+    const findings = await trueFindings(operator);
+    const commandOf = ({ advice }: Finding) => commandFor(operator.model, advice, waitsForNode);
+    const finding = findings.find(commandOf);
+    if (!finding) {
+      assert.ok(
+        !isHealthy(operator.model) || findings.length === 0,
+        `doctor has no command for:\n${textOf(findings)}`,
+      );
+      return;
+    }
+    const command = commandOf(finding)!;
+    assert.ok(!followed.has(command), `doctor recommends \`${command}\` again:\n${textOf([finding])}`);
+    followed.add(command);
+    operator.log(`doctor: ${finding.where}: ${finding.what}`);
+    const [before, sinceMs] = [operator.model, nowMs()];
+    await operator.run(command, (model, interval) =>
+      command.split(' && ').reduce((next, one) => effectOf(one, next, interval), model),
+    );
+    await checkState(operator);
+    checkAnswersSince(operator, before, sinceMs);
+    await waitFor(`\`${command}\` to end the problem ${textOf([finding])}`, settleMs, async () =>
+      (await askDoctor(operator)).every(
+        ({ where, kind }) => where !== finding.where || kind !== finding.kind,
+      ),
+    );
+  }
+}
