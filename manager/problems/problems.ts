@@ -14,6 +14,7 @@ import { volumesWithProblems } from '../model/volume-descriptions.ts';
 import { backupStatuses } from '../model/volumes/backup-status.ts';
 import { mountWarnings } from '../model/volumes/mount-warnings.ts';
 import { backupProblems, scheduleProblems, volumeObject } from './backup-problems.ts';
+import { repositoryProblems } from './repository-problems.ts';
 import { routeProblems } from './route-problems.ts';
 import { serviceProblems } from './service-problems.ts';
 
@@ -51,7 +52,10 @@ export function problemsOf(
     ...volumeProblems(view, now, adviser),
     ...unsettled.flatMap((service) => serviceProblems(view, service, now, lacking.has(service.ID))),
     ...routeProblems(view, now),
-    ...backupStatuses(view, now).flatMap(backupProblems),
+    ...backupStatuses(view, now).flatMap((status) => [
+      ...backupProblems(status),
+      ...repositoryProblems(view, status),
+    ]),
     ...view
       .list('service')
       .flatMap((service) => [...scheduleProblems(view, service, now), ...mountProblems(view, service, now)]),

@@ -4,20 +4,23 @@
  */
 
 import { basename, dirname, join } from 'node:path';
-import pLimit from 'p-limit';
 import type { RepositoryAccess } from '../../../proto/backup/backup-secret.ts';
 import { Restic, volumeRepository } from '../../../proto/backup/restic.ts';
 import { type Snapshot, type SnapshotFacts, shortId } from '../../../proto/backup/snapshot-tags.ts';
 import { checkAndPrune, type Upkeep, uploadMakingRoom } from '../../../proto/backup/upkeep.ts';
+import { untilAborted, withTimeout } from '../../../proto/runtime/runtime.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import type { BackupRequest, BackupRequests, SavedVolume } from '../../../proto/volumes/backup-requests.ts';
 import type { VolumeCall, VolumeContext, VolumeHandlers } from '../handler-types.ts';
 import { takingTurns } from '../turns.ts';
+import { BackupQueue } from './backup-queue.ts';
 import { dataEntry, type RecordedData, recordedData } from './data-directories.ts';
 import { stageDump } from './dump.ts';
 import { Journal } from './journal.ts';
 import { stageWithPause } from './paused-copy.ts';
 import { restoreSnapshot } from './restore.ts';
+
+const directoryTimeoutMs = 45_000;
 
 type Call = VolumeCall<'backup'>;
 
@@ -66,18 +69,19 @@ function resticFor(
 class Backups {
   readonly #context: VolumeContext;
   readonly #journal: Journal;
-  /** Volumes often have the same schedule. One at a time needs less space, and keeps the pauses short. */
-  readonly #oneAtATime = pLimit(1);
+  readonly #queue: BackupQueue;
 
   constructor(context: VolumeContext, journal: Journal) {
     this.#context = context;
     this.#journal = journal;
+    this.#queue = new BackupQueue(context.clock);
   }
 
   async save(request: BackupRequest, call: Call): Promise<SavedVolume[]> {
-    if (this.#oneAtATime.activeCount > 0) call.progress({ text: 'waiting for another backup on the node' });
+    for (const volume of request.volumes) await this.#dataOf(volume, call.signal);
+    if (this.#queue.isBusy) call.progress({ text: 'waiting for another backup on the node' });
     // A wrong password or a target that is down is found before anything is paused.
-    const sources = await this.#oneAtATime(() => this.#open(request, call));
+    const sources = await this.#queue.run(() => this.#open(request, call));
     let saved = sources.flatMap(({ name, earlier }): SavedVolume[] =>
       earlier.slice(-1).map(({ id, bytes }) => ({ name, snapshot: shortId(id), bytes })),
     );
@@ -95,17 +99,26 @@ class Backups {
       const facts = factsOf(request, source, volume.bytes);
       saved[index] = {
         ...volume,
-        ...(await this.#oneAtATime(() => checkAndPrune(restic, volume.snapshot, facts, upkeep))),
+        ...(await this.#queue.run(() => checkAndPrune(restic, volume.snapshot, facts, upkeep))),
       };
     }
     call.signal.throwIfAborted();
     return saved;
   }
 
+  /** It is also called before the backup's turn, so that a directory that hangs delays no other backup. */
+  #dataOf(volume: BackupRequest['volumes'][number], signal: AbortSignal): Promise<RecordedData> {
+    const { clock, volumes } = this.#context;
+    const silence = `the directory of volume ${volume.name} did not answer within ${directoryTimeoutMs / 1000} s: check its file system`;
+    return withTimeout({ clock, signal }, directoryTimeoutMs, silence, (late) =>
+      untilAborted(recordedData(volumes, volume), late),
+    );
+  }
+
   async #open(request: BackupRequest, { signal, progress }: Call): Promise<Source[]> {
     const sources: Source[] = [];
     for (const volume of request.volumes) {
-      const data = await recordedData(this.#context.volumes, volume);
+      const data = await this.#dataOf(volume, signal);
       const restic = resticFor(this.#context, request.access, volume.name, signal, request.lostHosts);
       const earlier = (await restic.open()).filter(({ run }) => run === request.run);
       const upkeep = { ...volume.upkeep, retention: request.retention };
@@ -141,17 +154,17 @@ class Backups {
       return saved;
     };
     if (method.mode === 'live')
-      return this.#oneAtATime(() => upload(sources.map(({ directory }) => dirname(directory))));
+      return this.#queue.run(() => upload(sources.map(({ directory }) => dirname(directory))));
     if (method.mode === 'dump') {
       // A slow command must not delay the backups of other services.
       return this.#journal.withDirectories(sources.slice(0, 1), async ([staging = '']) => {
         progress({ text: 'running the dump command' });
         const bytes = await stageDump(context, method, staging);
         const directories = sources.map(() => staging);
-        return this.#oneAtATime(() => upload(directories, bytes));
+        return this.#queue.run(() => upload(directories, bytes));
       });
     }
-    return this.#oneAtATime(() =>
+    return this.#queue.run(() =>
       this.#journal.withDirectories(sources, async (stagings) => {
         progress({ text: 'making a local copy' });
         const copies = sources.map((source, index) => ({ ...source, staging: stagings[index]! }));

@@ -13,6 +13,7 @@ import type { StartedOperation } from '../../../proto/volumes/operations.ts';
 import { type Context, collect } from '../../client/command-context.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
 import { binarySize } from '../../output/value-text.ts';
+import { type CheckFlags, checkOf, reportCheck, withCheckFlags } from './backup-checks.ts';
 import { followOperation, progressLine } from './operation-progress.ts';
 import { explainOlderDaemon, getVolume, volumePath } from './volume-requests.ts';
 
@@ -41,10 +42,10 @@ const columns: readonly Column<ListedSnapshot>[] = [
 ];
 
 export function addVolumeBackup(volume: Command, context: Context): void {
-  withWaitFlags(volume.command('backup'), 'backup')
+  withCheckFlags(withWaitFlags(volume.command('backup'), 'backup'))
     .description("back up a volume, and those that are mounted with it, to the cluster's backup target")
     .argument('<volume>')
-    .action((name: string, flags: WaitFlags) => backUp(context, name, flags));
+    .action((name: string, flags: WaitFlags & CheckFlags) => backUp(context, name, flags));
   volume
     .command('snapshots')
     .description('list the backups of a volume, which need not exist in this cluster')
@@ -79,23 +80,20 @@ function withWaitFlags(command: Command, noun: string): Command {
     .option('-q, --quiet', 'suppress progress output');
 }
 
-async function backUp(context: Context, name: string, flags: WaitFlags): Promise<void> {
+async function backUp(context: Context, name: string, flags: WaitFlags & CheckFlags): Promise<void> {
   const client = context.client();
   const { ID, Volumes } = await client
-    .post<StartedOperation>(`${volumePath(name)}/backup`)
+    .post<StartedOperation>(`${volumePath(name)}/backup`, undefined, { check: checkOf(flags) })
     .catch(explainOlderDaemon);
   if (flags.detach) return print(`The backup of ${Volumes.join(', ')} has started.`);
   await followOperation(context, name, ID, progressLine(context, flags));
   for (const one of Volumes) {
-    const {
-      Snapshot,
-      Bytes = 0,
-      PausedMs,
-      Warning,
-    } = (await getVolume(client, one)).Backup?.LastSuccess ?? {};
+    const { Backup = {} } = await getVolume(client, one);
+    const { Snapshot, Bytes = 0, PausedMs, Warning } = Backup.LastSuccess ?? {};
     const pause = PausedMs ? `; its tasks were paused for ${(PausedMs / 1000).toFixed(1)} s` : '';
     print(`Volume ${one} is saved as snapshot ${Snapshot} (${binarySize(Bytes)})${pause}.`);
     if (Warning) printNote(`old snapshots of ${one} were not removed: ${Warning}`);
+    reportCheck(Backup, flags, `volume ${one}`, `shoal volume backup ${one}`);
   }
 }
 

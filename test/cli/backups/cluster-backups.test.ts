@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isInstalled } from '../../conda-programs.ts';
+import { damagePacks } from '../../proto/backup/test-repository.ts';
 import { type Result, runProgram, TestDaemon, waitFor } from '../clusters/daemon.ts';
 
 const keys = 'RESTIC_PASSWORD=restic-hunter2\nSHOAL_BACKUP_KEY=cluster-hunter2\n';
@@ -74,6 +75,31 @@ describe('backups of the cluster in a backup target', function () {
     await first.out('swarm', 'update', '--backup-schedule', '');
     assert.doesNotMatch((await first.shoal('doctor')).stdout, /backup/);
     assert.doesNotMatch(first.log, /hunter2/);
+  });
+
+  it('finds damage with a scheduled check, and reports it until the advised repair has run', async () => {
+    await refused(
+      first.shoal('swarm', 'update', '--backup-check', 'often'),
+      /shoal.backup.check must be the five fields/,
+    );
+    await first.out('swarm', 'update', '--backup-check', '* * * * * *');
+    // It waits for a scheduled run that is still in progress.
+    assert.match(await first.out('backup', 'upload', '--check'), /The repository of the cluster is intact/);
+    damagePacks(join(target, 'cluster'), 1500);
+    assert.match(
+      (await first.shoal('backup', 'upload')).stderr,
+      /is damaged.*"shoal backup upload --repair"/,
+    );
+    assert.match(await metrics(), /^shoal_backup_damaged\{of="cluster".*\} 1$/m);
+    assert.match(
+      (await first.shoal('doctor')).stdout,
+      /cluster: the repository of its backups is damaged.* has changed[\s\S]*shoal backup upload --repair/,
+    );
+    assert.match(
+      await first.out('backup', 'upload', '--repair'),
+      /Removed the snapshots whose data is lost: .*\n.* is intact/,
+    );
+    assert.doesNotMatch((await first.shoal('doctor')).stdout, /backup/);
   });
 
   it('fetches the backup without a cluster, and restores it with the same file of keys', async () => {

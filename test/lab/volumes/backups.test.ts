@@ -1,7 +1,9 @@
 /** Backups and restores on a real engine, with a manager and a worker that share the target's directory. */
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import fs from 'node:fs';
 import { dirname, join } from 'node:path';
+import type { Problem } from '../../../proto/api/problems.ts';
 import type { InspectedVolume } from '../../../proto/api/volumes.ts';
 import {
   browserMissing,
@@ -14,6 +16,7 @@ import {
 } from '../../cli/dashboard/browser.ts';
 import { checkBothSizes, confirmAs, dialogSays, pressIn, pressInRow } from '../../cli/dashboard/dialogs.ts';
 import { isInstalled } from '../../conda-programs.ts';
+import { damagePacks, killPrune } from '../../proto/backup/test-repository.ts';
 import { clientOf, formCluster, runningTasks, tasksOf } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, waitFor } from '../lab.ts';
 import { create, idle, waitForRunning } from '../requests.ts';
@@ -221,6 +224,28 @@ describe('lab: backups of volumes', () => {
     assert.deepEqual(await snapshots('files'), [(await volume('files')).Backup?.LastSuccess?.Snapshot]);
   });
 
+  it('reports a damaged repository until the advised repair, which a dead lock of the node does not block', async () => {
+    const repository = join(folder, 'target/volumes/files');
+    const problems = async () =>
+      (await clientOf(manager).get<Problem[]>('/swarm/problems')).filter(
+        ({ ID }) => ID === 'volume/files/repository',
+      );
+    fs.writeFileSync(pathOf('files', 'video'), randomBytes(200_000));
+    await shoal('volume', 'backup', 'files');
+    damagePacks(repository, 100_000);
+    await assert.rejects(
+      shoal('volume', 'backup', 'files', '--check'),
+      /repository of volume files is damaged/,
+    );
+    assert.equal((await problems())[0]?.Advice[0]?.Command, 'shoal volume backup files --repair');
+    await killPrune(repository, password, 'h2');
+    assert.match(
+      await shoal('volume', 'backup', 'files', '--repair'),
+      /repository of volume files is intact/,
+    );
+    assert.deepEqual([await problems(), (await snapshots('files')).length], [[], 1]);
+  });
+
   it('saves the output of a dump command only when it succeeds, and restores it only beside the data', async () => {
     const dumpWith = async (command: string) => {
       await shoal(
@@ -360,8 +385,9 @@ describe('lab: backups of volumes', () => {
     assert.equal((await worker.exec('sh', '-c', search)).stdout, '');
   });
 
-  it('restores on another node while the owner is down', async () => {
+  it('restores and backs up on another node after the owner has died with a lock', async () => {
     const [files] = await snapshots('files');
+    await killPrune(join(folder, 'target/volumes/files'), password, 'h2');
     await worker.powerOff();
     await waitFor(
       'the owner to be down',
@@ -379,5 +405,6 @@ describe('lab: backups of volumes', () => {
       patienceMs,
       async () => (await runningTasks(manager, 'uploads', 'h2')).length === 1,
     );
+    assert.match(await shoal('volume', 'backup', 'files'), /Volume files is saved/);
   });
 });

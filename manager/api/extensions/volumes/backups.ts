@@ -15,7 +15,12 @@ import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import type { StartedOperation } from '../../../../proto/volumes/operations.ts';
 import { hasStack, outsideOfStacks, stackOfName, stackOfVolume } from '../../../model/access/ownership.ts';
 import { backupCredentials, backupSettings } from '../../../model/volumes/backup-credentials.ts';
-import { startBackup, volumesSavedWith } from '../../../model/volumes/backup-policy.ts';
+import {
+  refusalOfCheck,
+  requestedCheck,
+  startBackup,
+  volumesSavedWith,
+} from '../../../model/volumes/backup-policy.ts';
 import { refusalOfHost } from '../../../model/volumes/operations.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { actionPlan, requireShownPlan } from '../../http/action-plans.ts';
@@ -55,7 +60,9 @@ export function volumeBackupRoutes(host: ApiHost): Router {
   const routes = Router();
   routes.post('/swarm/volumes/:name/backup', async (request, response) => {
     const cluster = await managedCluster(host, request);
-    response.json(await retryOnConflict(() => backUp(host, cluster, pathOf(request, 'name'))));
+    response.json(
+      await retryOnConflict(() => backUp(host, cluster, pathOf(request, 'name'), query(request, 'check'))),
+    );
   });
   routes.get('/swarm/volumes/:name/snapshots', async (request, response) => {
     const cluster = await managedCluster(host, request);
@@ -77,7 +84,12 @@ export function volumeBackupRoutes(host: ApiHost): Router {
   return routes;
 }
 
-async function backUp(host: ApiHost, cluster: ManagedCluster, name: string): Promise<StartedOperation> {
+async function backUp(
+  host: ApiHost,
+  cluster: ManagedCluster,
+  name: string,
+  wantedCheck: string,
+): Promise<StartedOperation> {
   const { store } = cluster;
   const volume = lookupVolume(store, name);
   volumeRepository(volume.Spec.Name);
@@ -85,8 +97,11 @@ async function backUp(host: ApiHost, cluster: ManagedCluster, name: string): Pro
   const volumes = volumesSavedWith(store, volume);
   for (const one of volumes) requireNoOperation(one);
   requireSources(store, volumes);
+  const check = requestedCheck(store, wantedCheck);
+  const refusal = check && refusalOfCheck(store, volume);
+  if (refusal) throw new ShoalError('failed-precondition', refusal);
   const ID = idMaker(host)();
-  await commit(cluster, startBackup(volumes, ID, host.clock.now(), false));
+  await commit(cluster, startBackup(volumes, ID, host.clock.now(), false, check));
   return { ID, Volumes: volumes.map(({ Spec }) => Spec.Name), Node: volume.Hostname };
 }
 
