@@ -13,13 +13,16 @@ import { flushDirectory, renameDurably } from '../../proto/runtime/durable-file.
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { writeJsonFile } from '../../proto/runtime/json-file.ts';
 import { runProgram } from '../../proto/runtime/run-program.ts';
-import type { Clock, Log } from '../../proto/runtime/runtime.ts';
+import { type Clock, type Log, withTimeout } from '../../proto/runtime/runtime.ts';
 import { hostPathLabel, isOfSystem, isWithin } from '../../proto/syntax/host-directory.ts';
 import { oldCopyName, stagingLabel } from '../../proto/volumes/copy-names.ts';
 import { pathState } from '../../proto/volumes/path-state.ts';
 import type { VolumeRequestOf } from '../../proto/volumes/requests.ts';
 import type { StagingNeeds } from '../../proto/volumes/transfer-requests.ts';
 import type { ContainerMount, EngineHost, EngineVolume } from '../engine/engine-volumes.ts';
+
+/** Long enough for a disk that has to spin up. */
+const answerTimeoutMs = 30_000;
 
 interface Entry {
   /** As the tasks mount it. */
@@ -72,7 +75,7 @@ export class HostDirectories {
 
   async add({ name, path, labels, contents }: VolumeRequestOf<'add-directory'>): Promise<void> {
     await this.#requireHostFiles();
-    if (contents === 'none')
+    if (contents === 'none' && !(await this.#resolve(path)))
       await mkdir(path, { recursive: true }).catch((error) => refuse(messageOf(error)));
     const directory = await this.#resolve(path);
     const hasData = contents && directory && (await pathState(directory)).Kind === 'directory';
@@ -188,11 +191,16 @@ export class HostDirectories {
     return join((await this.#resolve(dirname(path))) ?? dirname(path), basename(path));
   }
 
-  /** Follows links, as a bind mount does. A file server that hangs blocks only the shell, and no thread of this process. */
+  /**
+   * Follows links, as a bind mount does. It comes before this process's own calls on a path, because a file server that
+   * hangs then blocks only the shell. `stat -f` asks that server even when the directory is cached.
+   */
   async #resolve(path: string): Promise<string | undefined> {
-    const { status, stdout } = await runProgram(
-      ['sh', '-c', 'cd -P -- "$1" && pwd -P', 'sh', path],
-      this.#options,
+    const { clock } = this.#options;
+    const command = ['sh', '-c', 'cd -P -- "$1" && { stat -f . >/dev/null; pwd -P; }', 'sh', path];
+    const silence = `the file system of ${path} does not answer: check its server`;
+    const { status, stdout } = await withTimeout({ clock }, answerTimeoutMs, silence, (signal) =>
+      runProgram(command, { clock, signal }),
     );
     return status === 0 ? stdout.slice(0, -1) : undefined;
   }

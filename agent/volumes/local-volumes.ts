@@ -118,7 +118,10 @@ export class LocalVolumes {
   ): Promise<boolean> {
     return this.#markerWrites(async () => {
       const volumes = this.#keeperOf(name);
-      if (isAllowed && !isAllowed((await volumes.inspect(name))?.marker)) return false;
+      // Inspecting a directory on a share that hangs would delay the markers of all volumes.
+      const stored = async () =>
+        this.directories?.list().find((one) => one.name === name) ?? volumes.inspect(name);
+      if (isAllowed && !isAllowed((await stored())?.marker)) return false;
       const isWritten = await volumes.writeMarker(name, marker);
       if (isWritten) this.#onChange();
       return isWritten;

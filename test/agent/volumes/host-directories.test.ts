@@ -10,6 +10,7 @@ import { activate, retire } from '../../../agent/volumes/transfer/data-swap.ts';
 import { asId, type VolumeId } from '../../../proto/objects/ids.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
 import { stagingLabel } from '../../../proto/volumes/copy-names.ts';
+import { TestRepository } from '../../proto/backup/test-repository.ts';
 import { realClock } from '../wait.ts';
 import { DirectoryEngine, runningContainer } from './transfer/directory-engine.ts';
 
@@ -58,6 +59,23 @@ describe('directories of the host as volumes', () => {
   });
 
   afterEach(() => fs.rmSync(folder, { recursive: true }));
+
+  it('gives up on a directory whose share hangs, and still writes markers', async function () {
+    if (process.getuid?.() !== 0) return this.skip();
+    const share = new TestRepository();
+    try {
+      await share.hangTarget();
+      fs.mkdirSync(`${project}.state`);
+      const entries = { [name]: { path: share.target, labels: {} } };
+      fs.writeFileSync(`${project}.state/host-directories.json`, JSON.stringify(entries));
+      const { volumes, clock } = daemon();
+      mock.method(clock, 'after', (ms: number, action: () => void) => realClock().after(ms / 30, action));
+      assert.ok(await volumes.writeMarker(name, marker, () => true));
+      await assert.rejects(volumes.inspect(name), /the file system of .* does not answer/);
+    } finally {
+      await share.remove();
+    }
+  });
 
   it('has the new data and keeps the old when the replacement is repeated after a crash at any rename', async () => {
     const { rename } = fs.promises;
