@@ -175,9 +175,16 @@ export function removed(model: Model, stores: readonly Store[], { toMs }: Interv
   }));
 }
 
-/** A drain leaves the directories of the host. */
-export function drained(model: Model, host: string): Model {
-  const moved = storesOn(model, host).filter((store) => !isHostDirectory(store));
+/**
+ * A drain leaves the directories of the host. While the project is down, the cluster can't tell which volumes are
+ * mounted with them, so the drain may also leave the volumes that its `output` names.
+ */
+export function drained(model: Model, host: string, output: string): Model {
+  const left = output
+    .split('\n')
+    .filter((line) => !model.isUp && line.includes(` on node ${host}, because `));
+  const stays = (store: Store) => isHostDirectory(store) || left.some((line) => line.includes(store.volume!));
+  const moved = storesOn(model, host).filter((store) => !stays(store));
   return withStores({ ...model, drained: host }, moved, () => ({ host: undefined }));
 }
 

@@ -131,8 +131,8 @@ function move(operator: Operator, store: Store, host: string): Promise<boolean> 
 
 async function drain(operator: Operator, host: string): Promise<void> {
   const directories = storesOn(operator.model, host).filter(isHostDirectory);
-  const output = await operator.run(`shoal node drain ${host} --move-volumes`, (model) =>
-    drained(model, host),
+  const output = await operator.run(`shoal node drain ${host} --move-volumes`, (model, result) =>
+    drained(model, host, result.output),
   );
   for (const { volume } of directories)
     assert.ok(output.includes(volume!), `the drain does not say that ${volume} stays:\n${output}`);
