@@ -126,7 +126,12 @@ function withCopy(
   return [{ Text, Command: `shoal volume assign ${name} ${reference(owner.ID)}` }, ...ways];
 }
 
-function removal({ name }: Scene, state: VolumeState): Remedy {
+function removal({ name, volume }: Scene, state: VolumeState): Remedy {
+  if (!hasData(volume))
+    return {
+      Text: 'no service needs this pin, and it has no data; to remove it',
+      Command: `shoal volume rm --force ${name}`,
+    };
   return state === 'node-down' || state === 'node-removed'
     ? { Text: 'if its data is no longer needed, give it up', Command: `shoal volume rm --force ${name}` }
     : { Text: 'if it is no longer needed, delete what is left of it', Command: `shoal volume rm ${name}` };
@@ -142,7 +147,7 @@ function byPreference(view: View, volume: Volume, nodes: readonly ClusterNode[])
   return nodes.toSorted((a, b) => rank(a) - rank(b) || nodeName(a).localeCompare(nodeName(b)));
 }
 
-/** The remedies that do without the recorded copy: the newest data first, then data of unknown age, then no data. */
+/** The remedies that do without the recorded copy: a backup, then data of unknown age, then no data. */
 function withoutCopy(scene: Scene): Remedy[] {
   const { view, volume, name, reference, table } = scene;
   const followed = directoryOfPin(view, name);
@@ -167,8 +172,7 @@ function withoutCopy(scene: Scene): Remedy[] {
   const receivers = volume.Operation
     ? []
     : nodes.filter((node) => !refusalOfHost(node) && !refusalOfOverwrite(volume, node, true));
-  const dated = [...backup(scene, receivers), ...oldCopy(scene, receivers)];
-  const timeOf = ({ DataFrom }: Remedy) => (DataFrom ? Date.parse(DataFrom) : Number.MAX_SAFE_INTEGER);
+  const old = oldCopy(scene, receivers);
   const holders = nodesWithData(view, name).filter(
     ({ ID }) =>
       ID !== volume.NodeID &&
@@ -177,8 +181,9 @@ function withoutCopy(scene: Scene): Remedy[] {
   );
   const empty = nodes.find((node) => reportsVolumes(node) && !mayHoldData(copyOn(node, name)));
   return [
-    ...dated.sort((a, b) => timeOf(b) - timeOf(a)),
-    ...(holders.length > 0 ? [comparison(name)] : []),
+    ...backup(scene, receivers),
+    ...(old.length + holders.length > 0 ? [comparison(name)] : []),
+    ...old,
     ...holders.map((node) => ({
       Text: `to use the older copy on ${nodeName(node)} and give up all later changes`,
       Command: `shoal volume assign ${name} ${reference(node.ID)}`,
@@ -257,19 +262,22 @@ function mayLackEarlierData(volume: Volume): boolean {
   return volume.AssignedGeneration !== undefined && volume.Restored?.Series !== seriesOf(volume);
 }
 
-/** The newest old copy that can be read now. */
+/**
+ * The newest old copy that can be read now. Its name does not tell the age of its data: a node that was away sets its
+ * outdated data aside only when it returns.
+ */
 function oldCopy({ view, name, reference }: Scene, receivers: readonly ClusterNode[]): Remedy[] {
   const copy = oldCopiesOf(view, name).find(({ IsNodeDown }) => !IsNodeDown);
   const [node] = receivers;
   if (!copy || !node) return [];
-  const DataFrom = new Date(timeOfOldCopy(copy.Name)!).toISOString();
+  const setAside = timeText(new Date(timeOfOldCopy(copy.Name)!).toISOString());
   const steps = [
     `shoal volume assign ${copy.Name} ${reference(copy.NodeID as NodeId)}`,
     `shoal volume export ${copy.Name} - | shoal volume import --force --node ${reference(node.ID)} ${name} -`,
     `shoal volume rm ${copy.Name}`,
   ];
-  const Text = `go back to the old copy on ${copy.Node}, which was replaced at ${timeText(DataFrom)}, and give up all later changes`;
-  return [{ Text, Command: steps.join(' && '), DataFrom }];
+  const Text = `go back to the old copy on ${copy.Node}, whose data is from before ${setAside} and can be much older, and give up all later changes`;
+  return [{ Text, Command: steps.join(' && ') }];
 }
 
 function timeText(time: string): string {

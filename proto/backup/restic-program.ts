@@ -109,7 +109,7 @@ export class ResticProgram {
       return new ShoalError('failed-precondition', message);
     }
     const code = /no space left|quota exceeded/i.test(result.stderr) ? 'disk-full' : 'failed-precondition';
-    const advice = /invalid data returned|ciphertext verification failed/.test(result.stderr)
+    const advice = /invalid data returned|ciphertext verification failed|nonce is invalid/.test(result.stderr)
       ? '. The repository is damaged: restore another snapshot, or make a backup with --repair'
       : '';
     return new ShoalError(code, `restic failed for ${location}: ${this.reasonOf(result)}${advice}`);

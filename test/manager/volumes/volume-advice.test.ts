@@ -101,7 +101,7 @@ describe('remedies for a volume', function () {
     assert.match(ways()[0]!.Text, /^no node can run its services/);
   });
 
-  it('offers the newest data first and says its age, without changing the list as time passes', async () => {
+  it('offers the backup with its age before an old copy, without changing the list as time passes', async () => {
     await cluster.create('db', ['orders']);
     const { clock } = cluster.host;
     cluster.report('h3', oldCopyName('orders', clock.now()));
@@ -113,14 +113,14 @@ describe('remedies for a volume', function () {
       first!,
       /backup of .* \(the data is 15 minutes old\): shoal volume restore orders aa11 --node h2 --force$/,
     );
-    assert.match(second!, /old copy on h3.* \(the data is 16 minutes old\): /);
+    assert.match(second!, /old copy on h3, whose data is from before .* can be much older/);
     assert.match(last!, /--empty$/);
     clock.advance(10 * minute);
     assert.deepEqual(problem(), before);
 
+    // A node that returns after the backup sets data aside that is older than the backup.
     cluster.report('h3', oldCopyName('orders', clock.now()));
-    assert.match(ways()[0]!.Text, /old copy on h3/);
-    assert.equal((await startRestore(ways()[1])).Target, cluster.node('h2').ID);
+    assert.equal((await startRestore(ways()[0])).Target, cluster.node('h2').ID);
   });
 
   it('shows the snapshots first when the last backup may be that of an empty volume', async () => {
