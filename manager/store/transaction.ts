@@ -91,7 +91,8 @@ export class Transaction {
    */
   conflict(holderOf: (claim: string) => Holder | undefined): Refusal | undefined {
     const refusal = (this.#objects.image || this.#objects.revision) && imageRefusal(this.#view, this.events);
-    if (refusal || !this.#hasNewClaims) return refusal;
+    if (refusal) return refusal;
+    if (!this.#hasNewClaims) return undefined;
     const taken = new Map<string, Holder>();
     for (const { kind, object } of this.events) {
       if (this.#objects[kind]?.get(object.ID) !== object) continue;
