@@ -20,6 +20,9 @@ const checkEveryMs = 1_000;
 const patienceMs = 12_000;
 /** Simulated engines can't copy volumes, so the user assigns a volume where the reason says to move it. */
 const command = /"shoal volume (?:assign|move) (\S+) ([^\s"]+)/;
+/** The reason for a lost copy refers to the volume's remedies. The user accepts a replaced copy, or else takes another node. */
+const lostCopy = /"shoal volume inspect --pretty (\S+)" shows the ways/;
+const replacedCopy = /on node (\S+) is not the one that had the data/;
 
 export class Volumes {
   readonly invariants: VolumeInvariants;
@@ -148,7 +151,9 @@ function awaitedVolumes(view: View, now: number) {
       continue;
     const reason = reasonOf(view, task, now);
     const [, volume, host] = command.exec(reason) ?? [];
+    const [, lost] = lostCopy.exec(reason) ?? [];
     if (volume && host) awaited.set(volume, { host, reason });
+    else if (lost) awaited.set(lost, { host: replacedCopy.exec(reason)?.[1] ?? 'NODE', reason });
   }
   return awaited;
 }
