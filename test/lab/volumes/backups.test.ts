@@ -65,9 +65,10 @@ describe('lab: backups of volumes', () => {
     [manager, worker] = [lab.host(1), lab.host(2)];
     folder = `/var/lib/${lab.name}/test`;
     fs.mkdirSync(join(folder, 'target'), { recursive: true });
-    for (const [program, flag] of Object.entries({ rsync: '--checksum', restic: '--prune' })) {
+    // The paused pass of a backup, the passes of a move, and the retention.
+    for (const [program, flags] of Object.entries({ rsync: '*--checksum*|*--rsh*', restic: '*--prune*' })) {
       const hold = `while [ -e ${folder}/hold-${program} ]; do touch ${folder}/held; sleep 0.05; done`;
-      const script = `#!/bin/sh\ncase "$*" in *${flag}*) ${hold};; esac\nexec /usr/bin/${program} "$@"\n`;
+      const script = `#!/bin/sh\ncase "$*" in ${flags}) ${hold};; esac\nexec /usr/bin/${program} "$@"\n`;
       fs.writeFileSync(join(folder, program), script, { mode: 0o755 });
     }
     await formCluster(lab, 1, { environment: [`PATH=${folder}:/usr/sbin:/sbin:${process.env.PATH}`] });
