@@ -151,7 +151,10 @@ async function repair(context: Context, before: Report): Promise<Report> {
   for (;;) {
     if (awaited.size > 0) await delay(clock, fixPollMs);
     const after = await reportOf(client);
-    const isWaiting = after.findings.some(({ fix }) => fix && awaited.has(pathOf(fix)));
+    // A node reports the result in a new session, and can't be checked while it opens that.
+    const isNew = ({ where, kind }: Finding) =>
+      awaited.size > 0 && !before.findings.some((one) => one.where === where && one.kind === kind);
+    const isWaiting = after.findings.some((one) => (one.fix && awaited.has(pathOf(one.fix))) || isNew(one));
     if (!isWaiting || clock.monotonicMs() > endMs) return after;
   }
 }

@@ -74,7 +74,7 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/nodes/membership': { seconds: 102 },
   'lab/nodes/recovery': { seconds: 49 },
   'lab/nodes/returning': { seconds: 59 },
-  'lab/operator/operator': { seconds: 220 },
+  'lab/operator/operator': { seconds: 350 },
   'lab/packages/installations': { seconds: 337 },
   'lab/routes/routes': { seconds: 135, mostlyWaits: true },
   'lab/routes/routes-load': { seconds: 100, needsQuiet: true },
@@ -90,11 +90,11 @@ export const labFiles: Readonly<Record<string, LabFile>> = {
   'lab/services/task-exec': { seconds: 25, feature: 'commands in tasks' },
   'lab/upgrade/feature-version': { seconds: 144 },
   'lab/upgrade/rolling-upgrade': { seconds: 233 },
-  'lab/volumes/backups': { seconds: 137 },
+  'lab/volumes/backups': { seconds: 180 },
   'lab/volumes/compose-mounts': { seconds: 44 },
   'lab/volumes/moves': { seconds: 58 },
   'lab/volumes/ownership': { seconds: 185, mostlyWaits: true },
-  'lab/volumes/total-loss': { seconds: 65 },
+  'lab/volumes/total-loss': { seconds: 120 },
 };
 
 export const otherLabSeconds = 30;
