@@ -9,7 +9,7 @@ import { projectFiles } from './project.ts';
 
 const commandLimitSeconds = 240;
 /** A refusal names a command, a flag, or what to do with a node. */
-const wayOut = /\bshoal [a-z]+ |\s--[a-z]+|\b(start (the|that) node|start it|try again)\b/i;
+const wayOut = /\bshoal [a-z]+ |\s--[a-z]+|\b(start (the |that )?node|start it|choose node|try again)\b/i;
 
 export interface Result extends Interval {
   readonly isDone: boolean;

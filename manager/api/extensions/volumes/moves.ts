@@ -190,8 +190,18 @@ function chooseTarget(
   const suitable = candidates.find(({ refusal }) => refusal === undefined);
   if (suitable) return suitable.node;
   const reasons = [...new Set(candidates.map(({ refusal }) => refusal))].slice(0, shownRefusals);
+  const refused = candidates.map(({ node }) => node);
+  const inactive = refused.find((node) => node.Spec.Availability !== 'active');
+  const down = refused.find((node) => node.Status.State === 'down');
+  const other = targets.find(({ refusal }) => refusal === undefined)?.node;
+  const ways = [
+    other && `choose node ${nodeName(other)}`,
+    inactive && `run "shoal node update --availability active ${nodeName(inactive)}"`,
+    down && `start node ${nodeName(down)}`,
+  ].filter(Boolean);
+  const wayOut = ways.length > 0 ? `. To move it, ${ways.join(', or ')}` : '';
   throw new ShoalError(
     'failed-precondition',
-    `volume ${Spec.Name} can't be moved: ${reasons.join('; ') || 'the cluster has no other node'}`,
+    `volume ${Spec.Name} can't be moved: ${reasons.join('; ') || 'the cluster has no other node'}${wayOut}`,
   );
 }

@@ -113,7 +113,7 @@ describe('moving a volume', () => {
     [
       'the target is drained',
       () => cluster.world.setNode('n2', { Spec: { Availability: 'drain' } }),
-      /node n2 is drained/,
+      /node n2 is drained. To move it, choose node n3, or run "shoal node update --availability active n2"/,
     ],
     [
       'the source is down',
