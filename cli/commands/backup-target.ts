@@ -14,7 +14,7 @@ import { type Snapshot, shortId, snapshotsMatching } from '../../proto/backup/sn
 import type { UploadedBackup } from '../../proto/objects/volume.ts';
 import { isBackupTarget, targetForm, withoutEndSlash } from '../../proto/options/backup-options.ts';
 import { replaceFile } from '../../proto/runtime/durable-file.ts';
-import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
+import { isShoalError, messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import type { Context } from '../client/command-context.ts';
 import { type Column, print, printList, printNote } from '../output/output.ts';
 import { binarySize } from '../output/value-text.ts';
@@ -98,7 +98,11 @@ async function fetch(
   }
   const directory = await mkdtemp(join(tmpdir(), 'shoal-cluster-backup-'));
   try {
-    await restic.restore(snapshot.id, directory);
+    await restic.restore(snapshot.id, directory).catch((cause: unknown) => {
+      if (!isShoalError(cause, 'corrupted')) throw cause;
+      const message = `${cause.message}. Fetch another one of "shoal backup snapshots" with --snapshot`;
+      throw new ShoalError('corrupted', message, { cause });
+    });
     const bytes = readFileSync(join(directory, clusterEntry));
     const { clusterId, createdAt } = readBackupHead(bytes);
     await replaceFile(file, bytes);

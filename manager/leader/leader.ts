@@ -35,6 +35,7 @@ import type { Store } from '../store/store.ts';
 import { UsageCollector } from '../usage/usage-collector.ts';
 import { backupScheduler } from '../volumes/backups/backup-scheduler.ts';
 import { type ClusterBackupOptions, ClusterBackups } from '../volumes/backups/cluster-backups.ts';
+import { RepositoryChecks } from '../volumes/backups/repository-checks.ts';
 import { VolumeCleanup } from '../volumes/operations/cleanup.ts';
 import { VolumeOperations } from '../volumes/operations/operations.ts';
 import { volumeOwnership } from '../volumes/ownership.ts';
@@ -140,6 +141,7 @@ export class Leader {
     const operations = { ...options, hosts: this.volumeHosts, members: () => raft.status().members };
     this.#add(new VolumeOperations(operations, runners));
     this.#add(new VolumeCleanup(operations));
+    this.#add(new RepositoryChecks(operations));
     if (clockReader)
       this.#add(new ClockMonitor({ ...options, clockReader, members: () => raft.status().members }));
     this.#loop = new ReconcileLoop({

@@ -5,13 +5,15 @@ import { join } from 'node:path';
 import { isS3Target } from '../options/backup-options.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { runLocking } from './restic-locks.ts';
-import type { ResticProgram } from './restic-program.ts';
+import { type ResticProgram, wrongContent } from './restic-program.ts';
 
 const verdict = /^Fatal: (repository contains errors|LoadIndex returned errors)/m;
 /** The first form is that of release 0.14. */
 const damagedPack = /^(?:Pack ID does not match, want|pack) ([\da-f]{64})(?:,| contains \d+ errors)/;
 /** restic's own advice is left out, because it does not save the data again. */
 const finding = /^(error|pack [\da-f]{8}|Pack ID)/;
+const missingData =
+  /not found in repository|^Load\(<data\/.*(no such file|key does not exist|file is too short)/;
 
 export interface Damage {
   readonly reason: string;
@@ -20,10 +22,15 @@ export interface Damage {
 }
 
 /** Checks the structure, and reads the part `subset` of the data, such as 2/7. Throws when the check can't be made. */
-export async function findDamage(program: ResticProgram, subset = '1/1'): Promise<Damage | undefined> {
+export async function findDamage(
+  program: ResticProgram,
+  subset = '1/1',
+  locks = true,
+): Promise<Damage | undefined> {
   const packs = new Set<string>();
   let first: string | undefined;
-  const result = await runLocking(program, ['check', '--quiet', `--read-data-subset=${subset}`], {
+  const args = ['check', '--quiet', `--read-data-subset=${subset}`, ...(locks ? [] : ['--no-lock'])];
+  const result = await runLocking(program, args, {
     onErrorLine(line) {
       const pack = damagedPack.exec(line)?.[1];
       if (pack) packs.add(pack);
@@ -38,6 +45,12 @@ export async function findDamage(program: ResticProgram, subset = '1/1'): Promis
     ? `the content of the file ${pathOfPack(pack)}${others} has changed`
     : program.reasonOf({ ...result, stderr: first ?? result.stderr });
   return { reason, packs: [...packs] };
+}
+
+/** Whether an error line of a restore shows damage. From a server, an early end can also be a broken connection. */
+export function showsDamage(program: ResticProgram, line: string): boolean {
+  if (wrongContent.test(line) || missingData.test(line)) return true;
+  return !isS3Target(program.location) && /^Load\(<data\/.*EOF$/.test(line);
 }
 
 /** Afterwards the index lists only data that can be read. Otherwise a backup would refer to the damaged data again. */

@@ -18,6 +18,8 @@ const stallMinutes = 10;
 const progressBytes = 256 * 1024;
 /** A function of Go, or the file and line below it. */
 const stackLine = /^(\t.*\.(go|s):\d+.*|[\w./-]+\.[\w.()*[\]]+)$/;
+/** restic's errors for a file of the repository whose content has changed. */
+export const wrongContent = /invalid data returned|ciphertext verification failed|nonce is invalid/;
 
 export interface ResticOptions {
   readonly access: RepositoryAccess;
@@ -109,8 +111,8 @@ export class ResticProgram {
       return new ShoalError('failed-precondition', message);
     }
     const code = /no space left|quota exceeded/i.test(result.stderr) ? 'disk-full' : 'failed-precondition';
-    const advice = /invalid data returned|ciphertext verification failed|nonce is invalid/.test(result.stderr)
-      ? '. The repository is damaged: restore another snapshot, or make a backup with --repair'
+    const advice = wrongContent.test(result.stderr)
+      ? '. The repository is damaged: make a backup with --repair'
       : '';
     return new ShoalError(code, `restic failed for ${location}: ${this.reasonOf(result)}${advice}`);
   }

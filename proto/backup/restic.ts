@@ -8,10 +8,17 @@ import { isS3Target, type Retention } from '../options/backup-options.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { type ProgramResult, runProgram } from '../runtime/run-program.ts';
 import { withTimeout } from '../runtime/runtime.ts';
-import { findDamage, lacksData, removeDamagedData } from './restic-checks.ts';
+import { findDamage, lacksData, removeDamagedData, showsDamage } from './restic-checks.ts';
 import { runLocking } from './restic-locks.ts';
 import { type ResticOptions, ResticProgram } from './restic-program.ts';
-import { parseSnapshots, type Snapshot, type SnapshotFacts, tagOf, tagsOf } from './snapshot-tags.ts';
+import {
+  parseSnapshots,
+  type Snapshot,
+  type SnapshotFacts,
+  shortId,
+  tagOf,
+  tagsOf,
+} from './snapshot-tags.ts';
 
 /** restic records a host name. It is the same on all nodes, so that a move starts no new series. */
 const hostName = 'shoal';
@@ -159,8 +166,8 @@ export class Restic {
   }
 
   /** What is damaged, as a sentence. `subset`: the part of the data that is read, such as 2/7. Default: all. */
-  async findDamage(subset?: string): Promise<string | undefined> {
-    const damage = await findDamage(this.#program, subset);
+  async findDamage(subset?: string, { locks = true } = {}): Promise<string | undefined> {
+    const damage = await findDamage(this.#program, subset, locks);
     return damage && `${this.location}: ${damage.reason}`;
   }
 
@@ -177,10 +184,21 @@ export class Restic {
   /**
    * Writes a snapshot's entry into `directory`, and reads it again to verify it. It takes no lock, because the target may
    * be read-only, full, or locked by the node whose loss calls for the restore. A prune at the same time can only make it fail.
+   * Throws 'corrupted' when data of the snapshot is damaged or missing.
    */
   async restore(id: string, directory: string): Promise<void> {
     const args = ['restore', '--no-lock', '--quiet', '--verify', '--target', directory, id];
-    this.#program.outputOf(await this.#program.run(args));
+    const program = this.#program;
+    let damage: string | undefined;
+    const result = await program.run(args, {
+      onErrorLine(line) {
+        if (showsDamage(program, line)) damage ??= line.replace(/^ignoring error for /, '');
+      },
+    });
+    if (result.status === 0) return;
+    if (!damage) throw program.failureOf(result);
+    const reason = program.reasonOf({ ...result, stderr: damage });
+    throw new ShoalError('corrupted', `snapshot ${shortId(id)} in ${this.location} is damaged: ${reason}`);
   }
 
   async #change(args: readonly string[]): Promise<void> {

@@ -122,6 +122,20 @@ async function checkOf(
   return { ...(damage && { damage }), ...(check === 'repair' && { removed }) };
 }
 
+/** It takes no lock, so its result is wrong if a backup removes data at the same time. */
+export async function checkWithoutBackup(
+  restic: Restic,
+  check: 'all' | number,
+  bytes: number,
+): Promise<CheckResult> {
+  // This also finds out quickly that the target hangs.
+  if (!(await restic.snapshots())) return { error: `${restic.location} does not exist` };
+  const damage = await restic.findDamage(check === 'all' ? undefined : partOf(check, bytes), {
+    locks: false,
+  });
+  return damage ? { damage } : {};
+}
+
 /** The part of the data that the check with the number `count` reads, in restic's form. */
 export function partOf(count: number, bytes: number): string {
   const parts = Math.min(Math.max(Math.ceil(bytes / checkedBytes), 1), maximumParts);

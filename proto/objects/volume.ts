@@ -59,7 +59,7 @@ export interface BackupState {
   /** DueAt: the time of the first scheduled run that has neither succeeded nor been given up. */
   Schedule?: { Text: string; Timezone: string; DueAt: string };
   /**
-   * The last check of the repository. At: when its backup started. Count: the checks so far. Error: why it could not be
+   * The last check of the repository. At: when it or its backup started. Count: the checks so far. Error: why it could not be
    * completed. Removed: only after a repair, the snapshots that it has removed.
    */
   Check?: {

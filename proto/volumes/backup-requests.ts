@@ -1,7 +1,7 @@
 /** The leader's requests about backups. They carry credentials, which agents neither store nor log. */
 import type { RepositoryAccess } from '../backup/backup-secret.ts';
 import type { Snapshot } from '../backup/snapshot-tags.ts';
-import type { Upkeep, UpkeepResult } from '../backup/upkeep.ts';
+import type { CheckResult, Upkeep, UpkeepResult } from '../backup/upkeep.ts';
 import type { ServiceId } from '../objects/ids.ts';
 import type { Retention } from '../options/backup-options.ts';
 import type { ReplaceOperation } from './operations.ts';
@@ -57,6 +57,16 @@ export interface BackupRequests {
     request: BackupRequest;
     response: { readonly saved: readonly SavedVolume[] };
     progress: { readonly text: string };
+  };
+  /** Only reads. `check` is that of `Upkeep`, and `bytes` is the size of the last snapshot. */
+  'check-repository': {
+    request: {
+      readonly access: RepositoryAccess;
+      readonly name: string;
+      readonly check: 'all' | number;
+      readonly bytes: number;
+    };
+    response: CheckResult;
   };
   /** Fills the volume `staging` from a snapshot of the volume `name`. */
   restore: {

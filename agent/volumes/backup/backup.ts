@@ -7,7 +7,12 @@ import { basename, dirname, join } from 'node:path';
 import type { RepositoryAccess } from '../../../proto/backup/backup-secret.ts';
 import { Restic, volumeRepository } from '../../../proto/backup/restic.ts';
 import { type Snapshot, type SnapshotFacts, shortId } from '../../../proto/backup/snapshot-tags.ts';
-import { checkAndPrune, type Upkeep, uploadMakingRoom } from '../../../proto/backup/upkeep.ts';
+import {
+  checkAndPrune,
+  checkWithoutBackup,
+  type Upkeep,
+  uploadMakingRoom,
+} from '../../../proto/backup/upkeep.ts';
 import { untilAborted, withTimeout } from '../../../proto/runtime/runtime.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import type { BackupRequest, BackupRequests, SavedVolume } from '../../../proto/volumes/backup-requests.ts';
@@ -44,6 +49,8 @@ export function backupHandlers(context: VolumeContext): VolumeHandlers<keyof Bac
     snapshots: async ({ access, name }, { signal }) => ({
       snapshots: (await resticFor(context, access, name, signal).snapshots()) ?? [],
     }),
+    'check-repository': ({ access, name, check, bytes }, { signal }) =>
+      checkWithoutBackup(resticFor(context, access, name, signal), check, bytes),
     async restore({ access, name, snapshot, staging }, { signal, progress }) {
       progress({ text: `downloading and verifying snapshot ${shortId(snapshot)}` });
       const restic = resticFor(context, access, name, signal);

@@ -28,7 +28,7 @@ export function reportCheck(
   command: string,
 ): void {
   const isRequested = checkOf(flags) !== undefined;
-  const isNew = Check !== undefined && Check.At === LastSuccess?.At;
+  const isNew = Check !== undefined && LastSuccess !== undefined && Check.At >= LastSuccess.At;
   const subject = `the repository of ${owner}`;
   if (isNew && Check.Removed?.length)
     print(`Removed the snapshots whose data is lost: ${Check.Removed.join(', ')}.`);

@@ -2,7 +2,7 @@
  * Decides when a backup or a check is due. In: a schedule, the stored state and the time. Out: the next state. Pure.
  *
  * A run stays due until it has succeeded or was given up, so a new leader continues it. One run replaces all that were
- * missed. A check of the repository is part of a backup, so that the two never compete for its lock.
+ * missed. A check of the repository is part of a backup if there is one in time.
  */
 import type { CheckResult, Upkeep } from '../../../proto/backup/upkeep.ts';
 import type { BackupState, RequestedCheck } from '../../../proto/objects/volume.ts';
@@ -79,26 +79,41 @@ export function afterFailure(
   return Attempts > retryDelaysMs.length ? advanced(failed, now) : failed;
 }
 
-/** The first backup after each time of the schedule checks. Only a check of all data can show that damage has ended. */
+/** The first backup after each time of the schedule checks. */
 export function upkeepOf(
   { LastSuccess, Check }: BackupState = {},
   schedule: BackupSchedule,
   requested: RequestedCheck | undefined,
   now: number,
 ): Omit<Upkeep, 'retention'> {
-  const lastMs = Date.parse(Check?.At ?? '');
-  // The last check may have been made while a clock was ahead.
-  const isDue =
-    !Check ||
-    Check.Error !== undefined ||
-    lastMs > now ||
-    (nextRunAt(schedule.text, schedule.timezone, lastMs) ?? now) <= now;
-  const isDamaged = Check?.Damage !== undefined;
-  const scheduled = isDamaged ? 'all' : (Check?.Count ?? 0);
-  return { lastGood: LastSuccess?.Snapshot, isDamaged, check: requested ?? (isDue ? scheduled : undefined) };
+  const isDue = !Check || Check.Error !== undefined || isCheckDue(Check.At, schedule, now);
+  const check = requested ?? (isDue ? nextCheck(Check) : undefined);
+  return { lastGood: LastSuccess?.Snapshot, isDamaged: Check?.Damage !== undefined, check };
 }
 
-/** `At`: when the backup started. */
+/** The check that is due now, unless a backup is going to make it before the next one is due. */
+export function checkBetweenBackups(
+  { LastSuccess, LastError, Schedule, Check }: BackupState,
+  schedule: BackupSchedule,
+  now: number,
+): 'all' | number | undefined {
+  if (!LastSuccess || !isCheckDue((Check ?? LastSuccess).At, schedule, now)) return undefined;
+  const nextMs = nextRunAt(schedule.text, schedule.timezone, now) ?? now;
+  return Schedule && !LastError && Date.parse(Schedule.DueAt) < nextMs ? undefined : nextCheck(Check);
+}
+
+function isCheckDue(last: string, { text, timezone }: BackupSchedule, now: number): boolean {
+  const lastMs = Date.parse(last);
+  // The last check may have been made while a clock was ahead.
+  return lastMs > now || (nextRunAt(text, timezone, lastMs) ?? now) <= now;
+}
+
+/** Only a check of all data can show that damage has ended. */
+function nextCheck(last: BackupState['Check']): 'all' | number {
+  return last?.Damage ? 'all' : (last?.Count ?? 0);
+}
+
+/** `At`: when the check or its backup started. */
 export function afterCheck(state: BackupState, result: CheckResult | undefined, At: string): BackupState {
   if (!result) return state;
   const { damage, error, removed } = result;

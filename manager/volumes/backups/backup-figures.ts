@@ -26,7 +26,7 @@ export const backupGauges: readonly BackupGauge[] = [
   },
   {
     name: 'shoal_backup_damaged',
-    help: 'Whether the last check found damage in the repository',
+    help: 'Whether the last check or a restore found damage in the repository',
     read: ({ Check }) => Check && Number(Check.Damage !== undefined),
   },
   {

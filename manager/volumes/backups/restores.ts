@@ -2,6 +2,7 @@
  * Runs restores of volumes. In: their operations in the records. Out: requests to the node that gets the data. A dump is
  * loaded into the staging volumes while the tasks are stopped, so no task ever runs on a database that is half loaded.
  */
+import { retryOnConflict } from '../../../proto/api/conflict-retry.ts';
 import { shortId } from '../../../proto/backup/snapshot-tags.ts';
 import { asId, type VolumeId } from '../../../proto/objects/ids.ts';
 import type { Volume } from '../../../proto/objects/objects.ts';
@@ -11,6 +12,9 @@ import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import type { RestoreOperation } from '../../../proto/volumes/backup-requests.ts';
 import { stagingName } from '../../../proto/volumes/copy-names.ts';
 import { backupCredentials } from '../../model/volumes/backup-credentials.ts';
+import { afterCheck } from '../../model/volumes/backup-schedule.ts';
+import { withBackupState } from '../../model/volumes/backup-status.ts';
+import { volumeNamed } from '../../model/volumes/claims.ts';
 import { seriesOf } from '../../model/volumes/records.ts';
 import type { OperationRun } from '../operations/operation-run.ts';
 import { type DataSource, replaceData } from '../operations/replace-data.ts';
@@ -39,7 +43,25 @@ function snapshotOf(run: Run, { Spec }: Volume) {
 async function download(run: Run, volume: Volume, staging: string): Promise<void> {
   const { From: name, ID: snapshot } = snapshotOf(run, volume);
   const request = () => ({ access: backupCredentials(run.view).access, name, snapshot, staging });
-  await ask(run, run.operation.Target, 'restore', request);
+  try {
+    await ask(run, run.operation.Target, 'restore', request);
+  } catch (cause) {
+    if (!isShoalError(cause, 'corrupted')) throw cause;
+    // If this can't be stored, the next check finds the damage.
+    await retryOnConflict(() => storeDamage(run, name, cause.message)).catch(() => {});
+    // A repair is not advised here, because it would remove the snapshot that the user needs.
+    const message = `${cause.message}. Nothing was replaced. Restore another snapshot of "shoal volume snapshots ${name}", or get the intact files of this one with "restic restore" (docs/restoring.md)`;
+    throw new ShoalError('failed-precondition', message, { cause });
+  }
+}
+
+/** The damage becomes the problem that a check would report. `name` need not be a volume of the operation. */
+async function storeDamage({ view, context }: Run, name: string, damage: string): Promise<void> {
+  const volume = volumeNamed(view, name);
+  // A backup may have removed the snapshot during the download.
+  if (!volume || volume.Operation?.Kind === 'backup') return;
+  const state = afterCheck(volume.Backup ?? {}, { damage }, new Date(context.clock.now()).toISOString());
+  await context.propose(withBackupState(view, name, state));
 }
 
 /** The snapshots of all volumes of the operation have the same dump. It gets a staging volume of its own. */

@@ -86,6 +86,9 @@ describe('backups of the cluster in a backup target', function () {
     // It waits for a scheduled run that is still in progress.
     assert.match(await first.out('backup', 'upload', '--check'), /The repository of the cluster is intact/);
     damagePacks(join(target, 'cluster'), 1500);
+    await waitFor('a check without a backup', 60_000, async () =>
+      /^shoal_backup_damaged\{of="cluster".*\} 1$/m.test(await metrics()),
+    );
     assert.match(
       (await first.shoal('backup', 'upload')).stderr,
       /is damaged.*"shoal backup upload --repair"/,

@@ -235,6 +235,16 @@ describe('lab: backups of volumes', () => {
     await shoal('volume', 'backup', 'files');
     damagePacks(repository, 100_000);
     await assert.rejects(
+      shoal('volume', 'restore', 'files', '--force'),
+      /video: .*Nothing was replaced. Restore another snapshot of "shoal volume snapshots files"/,
+    );
+    assert.match((await problems())[0]?.Cause ?? '', /is damaged.*video/);
+    await shoal('swarm', 'update', '--backup-check', '* * * * * *');
+    await waitFor('a check without a backup', patienceMs, async () =>
+      /has changed/.test((await problems())[0]?.Cause ?? ''),
+    );
+    await shoal('swarm', 'update', '--backup-check', '');
+    await assert.rejects(
       shoal('volume', 'backup', 'files', '--check'),
       /repository of volume files is damaged/,
     );

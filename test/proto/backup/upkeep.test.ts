@@ -4,8 +4,14 @@ import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import fs from 'node:fs';
 import { join } from 'node:path';
-import { checkAndPrune, partOf, type Upkeep, uploadMakingRoom } from '../../../proto/backup/upkeep.ts';
-import { damagePacks, describeReleases, facts, type TestRepository } from './test-repository.ts';
+import {
+  checkAndPrune,
+  checkWithoutBackup,
+  partOf,
+  type Upkeep,
+  uploadMakingRoom,
+} from '../../../proto/backup/upkeep.ts';
+import { damagePacks, describeReleases, facts, killPrune, type TestRepository } from './test-repository.ts';
 
 /** Makes a backup of new random content for the file `name`. */
 async function save(repository: TestRepository, name: string, bytes: number, series = 's1'): Promise<string> {
@@ -70,6 +76,27 @@ describeReleases('the upkeep of a repository', (current) => {
       fs.readFileSync(join(data, 'photo')),
     );
     assert.deepEqual(photos[0], photos[1]);
+  });
+
+  it('finds damage in a restore and in a check without a backup, although the repository is locked', async () => {
+    const repository = current();
+    const restic = repository.restic();
+    assert.deepEqual(await checkWithoutBackup(restic, 0, 0), {
+      error: `${repository.location} does not exist`,
+    });
+    await restic.open();
+    const id = await save(repository, 'photo', 200_000);
+    await killPrune(repository.location, repository.environment.RESTIC_PASSWORD!, 'elsewhere');
+    assert.deepEqual(await checkWithoutBackup(restic, 0, 0), {});
+    damagePacks(repository.location, 100_000);
+    assert.match((await checkWithoutBackup(restic, 0, 0)).damage ?? '', /has changed$/);
+    await assert.rejects(repository.restored(id), {
+      code: 'corrupted',
+      message: /^snapshot \w{8} in .*db is damaged: \/_data\/photo: .*ciphertext verification failed$/,
+    });
+    execFileSync('find', [join(repository.location, 'index'), '-type', 'f', '-delete']);
+    await assert.rejects(repository.restored(id), { code: 'corrupted', message: /not found in repository/ });
+    await assert.rejects(repository.restored('0'.repeat(8)), { code: 'failed-precondition' });
   });
 
   it('repairs an index, and leaves incomplete snapshots of earlier data to the user', async () => {

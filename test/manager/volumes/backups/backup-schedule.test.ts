@@ -3,6 +3,7 @@ import {
   afterCheck,
   afterFailure,
   afterSuccess,
+  checkBetweenBackups,
   isOverdue,
   scheduleStep,
   upkeepOf,
@@ -136,6 +137,27 @@ describe('the schedule of checks', () => {
 
   it('repeats a check that could not be completed with the next backup, and reads the same part', () => {
     assert.equal(checkAt(afterCheck({}, { error: 'locked' }, iso('1 12:00')), '1 12:01'), 0);
+  });
+
+  it('checks between backups, unless a working schedule has a backup before the next check', () => {
+    const LastSuccess = { At: iso('1 12:00'), Snapshot: 'aa11', Bytes: 1 };
+    const dueAt = (time: string) => ({
+      LastSuccess,
+      Schedule: { Text: '@weekly', Timezone: 'UTC', DueAt: iso(time) },
+    });
+    const states: BackupState[] = [
+      { LastSuccess },
+      afterCheck(dueAt('4 00:00'), {}, iso('1 12:00')),
+      afterFailure(dueAt('2 12:00'), 'no running task', false, at('1 13:00')),
+      dueAt('2 12:00'),
+      afterCheck({ LastSuccess }, { error: 'no answer' }, iso('2 03:00')),
+      {},
+    ];
+    assert.deepEqual(
+      states.map((state) => checkBetweenBackups(state, daily, at('2 03:00'))),
+      [0, 1, 0, undefined, undefined, undefined],
+    );
+    assert.equal(checkBetweenBackups({ LastSuccess }, daily, at('2 02:59')), undefined);
   });
 
   it('keeps damage until a check of all data has passed', () => {
