@@ -47,7 +47,7 @@ export async function waitForService(
   let rollbackCause: string | undefined;
   try {
     while (!interrupt.arrived()) {
-      const progress = await look(client, serviceId);
+      const progress = await readServiceProgress(client, serviceId);
       if (progress.rollback && !progress.rollback.isOver) rollbackCause = progress.rollback.message;
       screen.draw(progress);
       if (progress.failure) throw new ShoalError('failed-precondition', progress.failure);
@@ -89,7 +89,7 @@ async function requireReachable(
   if (reason !== undefined) throw new ShoalError('failed-precondition', reason);
 }
 
-async function look(client: ApiClient, serviceId: string): Promise<ServiceProgress> {
+export async function readServiceProgress(client: ApiClient, serviceId: string): Promise<ServiceProgress> {
   const filtered = (more: Record<string, Record<string, true>>) =>
     client.get<ListedTask[]>('/tasks', {
       filters: JSON.stringify({ service: { [serviceId]: true }, ...more }),

@@ -7,9 +7,11 @@ import type { Context } from '../../client/command-context.ts';
 import { print } from '../../output/output.ts';
 import { readArchive, writeArchive } from './local-archive.ts';
 import { followOperation, type ProgressLine, progressLine } from './operation-progress.ts';
+import { waitForServices } from './restarted-services.ts';
 import { explainOlderDaemon, volumePath } from './volume-requests.ts';
 
 interface ImportFlags {
+  readonly detach?: boolean;
   readonly node?: string;
   readonly force?: boolean;
   readonly quiet?: boolean;
@@ -31,6 +33,7 @@ export function addImport(volume: Command, context: Context): void {
       '--node <node>',
       'node for the data (default: the volume’s node, or this manager for a new volume)',
     )
+    .option('-d, --detach', 'exit when the data is in place instead of waiting for its services to start')
     .option('-f, --force', 'replace existing data, which is kept as an old copy for a week')
     .option('-q, --quiet', 'suppress progress output')
     .action(async (name: string, path: string, flags: ImportFlags) => {
@@ -46,6 +49,7 @@ export function addImport(volume: Command, context: Context): void {
         .finally(() => line.clear());
       await followOperation(context, name, ID, line);
       print(`Volume ${name} has the imported data on node ${Node}.`);
+      if (!flags.detach) await waitForServices(context, [name], flags);
     });
 }
 

@@ -15,6 +15,7 @@ import { type Column, type ListOptions, print, printList, printNote } from '../.
 import { binarySize } from '../../output/value-text.ts';
 import { type CheckFlags, checkOf, reportCheck, withCheckFlags } from './backup-checks.ts';
 import { followOperation, progressLine } from './operation-progress.ts';
+import { waitForServices } from './restarted-services.ts';
 import { explainOlderDaemon, getVolume, volumePath } from './volume-requests.ts';
 
 interface WaitFlags {
@@ -122,4 +123,5 @@ async function restore(context: Context, name: string, wanted: string, flags: Re
       flagsToAdd.length > 0 ? ` To restore the directories too, add ${flagsToAdd.join(' ')}` : '';
     printNote(`Saved at the same time, but not restored: ${LeftOut.join(', ')}.${advice}`);
   }
+  if (!flags.detach) await waitForServices(context, Volumes, flags);
 }

@@ -9,6 +9,7 @@ import type { MoveRequest, StartedOperation } from '../../../proto/volumes/opera
 import { type Context, collect } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import { followOperation, outcomeOf, progressLine } from './operation-progress.ts';
+import { waitForServices } from './restarted-services.ts';
 import { explainOlderDaemon, getVolumes, volumePath } from './volume-requests.ts';
 
 interface MoveFlags {
@@ -38,6 +39,7 @@ export function addMove(volume: Command, context: Context): void {
       if (flags.detach) return print(`${subject(started)} being moved to node ${started.Node}.`);
       await follow(context, started, flags);
       print(`${subject(started)} now on node ${started.Node}.`);
+      await waitForServices(context, started.Volumes, flags);
       if (flags.quiet) return;
       if (started.Volumes.some((one) => !isSlotPin(one) && !isDirectoryName(one)))
         printNote('The former node keeps the data as an old copy for a week.');

@@ -211,6 +211,10 @@ export class TransferCluster {
     return this.world.volume('data')!;
   }
 
+  get host(): TestHost {
+    return this.#api.host;
+  }
+
   get socketPath(): string {
     return this.#api.socketPath;
   }
