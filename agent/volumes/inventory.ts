@@ -7,6 +7,7 @@ import { stackLabel } from '../../proto/objects/objects.ts';
 import type { VolumeCopy } from '../../proto/objects/volume.ts';
 import { messageOf } from '../../proto/runtime/errors.ts';
 import type { Clock, Log, Timer } from '../../proto/runtime/runtime.ts';
+import { formerMarkerOf } from '../../proto/volumes/copy-names.ts';
 import { maxReportedVolumes } from '../../proto/volumes/messages.ts';
 import type { EngineVolume } from '../engine/engine-volumes.ts';
 import type { LocalVolumes } from './local-volumes.ts';
@@ -99,13 +100,14 @@ export class Inventory {
   }
 }
 
-function copyOf({ name, labels, isExternal, marker, hostPath }: EngineVolume): VolumeCopy {
-  const Stack = labels[stackLabel];
+export function copyOf({ name, labels, isExternal, marker, hostPath }: EngineVolume): VolumeCopy {
+  const [Stack, FormerMarker] = [labels[stackLabel], formerMarkerOf(labels)];
   return {
     Name: name,
     ...(isExternal && { IsExternal: true }),
     ...(Stack && { Stack }),
     ...(marker && { Marker: marker }),
+    ...(FormerMarker && { FormerMarker }),
     ...(hostPath && { Path: hostPath }),
   };
 }

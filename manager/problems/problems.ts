@@ -4,7 +4,7 @@
  */
 import type { Problem, Remedy } from '../../proto/api/problems.ts';
 import type { VolumeState } from '../../proto/api/volumes.ts';
-import type { Service } from '../../proto/objects/objects.ts';
+import { type Service, stackLabel } from '../../proto/objects/objects.ts';
 import { problemOf } from '../../proto/problems/problem.ts';
 import { serviceObject, sharedProblems } from '../../proto/problems/shared-rules.ts';
 import { groupBy } from '../../proto/runtime/grouping.ts';
@@ -82,14 +82,22 @@ function volumeProblems(view: View, now: number, adviser: VolumeAdviser | undefi
 }
 
 function mountProblems(view: View, service: Service, sinceMs: number): Problem[] {
-  return mountWarnings(view, service).map(({ Message, Remedy }) =>
+  return mountWarnings(view, service).map(({ Message, Remedy, Constraint }) =>
     problemOf(serviceObject(service), 'configuration', {
       topic: 'mounts',
       Cause: Message,
-      Advice: [{ Text: Remedy }],
+      Advice: [{ Text: Remedy }, ...(Constraint ? [constraintRemedy(service, Constraint)] : [])],
       sinceMs,
     }),
   );
+}
+
+function constraintRemedy({ Spec }: Service, constraint: string): Remedy {
+  const until = stackLabel in Spec.Labels ? ' until the next deploy of its stack' : '';
+  return {
+    Text: `to add the constraint${until}`,
+    Command: `shoal service update --constraint-add ${constraint} ${Spec.Name}`,
+  };
 }
 
 /** A problem that lasts keeps the earliest start that was known for it. No start is in the future. */

@@ -5,13 +5,13 @@ import { shortId } from '../../proto/backup/snapshot-tags.ts';
 import type { NodeId } from '../../proto/objects/ids.ts';
 import { nodeName } from '../../proto/objects/node.ts';
 import type { ClusterNode, Volume } from '../../proto/objects/objects.ts';
+import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { hasCapability } from '../../proto/options/agent-capabilities.ts';
 import { backupSettingsOf, isS3Target } from '../../proto/options/backup-options.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { namedNodes } from '../../proto/problems/examined-nodes.ts';
 import { startRemedy } from '../../proto/problems/node-problems.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
-import { timeOfOldCopy } from '../../proto/volumes/copy-names.ts';
 import { featureVersionOf } from '../model/feature-version.ts';
 import type { View } from '../model/view.ts';
 import { oldCopiesOf } from '../model/volume-descriptions.ts';
@@ -29,7 +29,7 @@ import {
   volumesMovedWith,
 } from '../model/volumes/operations.ts';
 import { presentUsersOf } from '../model/volumes/present-users.ts';
-import { seriesOf } from '../model/volumes/records.ts';
+import { lastUseOfCopy, seriesOf } from '../model/volumes/records.ts';
 import { volumesPlacedWith } from '../model/volumes/users.ts';
 import { NodeTable } from '../scheduler/node-table.ts';
 import { moveTargets, nodesForServices } from './operations/move-targets.ts';
@@ -41,6 +41,12 @@ interface Scene {
   /** How commands name a node. */
   readonly reference: (id: NodeId) => string;
   readonly table: NodeTable;
+}
+
+/** A remedy that goes back to a copy. `isContinued`: the lost data came from that copy, by moves alone. */
+interface CopyRemedy {
+  readonly remedy: Remedy;
+  readonly isContinued: boolean;
 }
 
 /** Returns the function that advises on a volume with a problem. */
@@ -147,7 +153,7 @@ function byPreference(view: View, volume: Volume, nodes: readonly ClusterNode[])
   return nodes.toSorted((a, b) => rank(a) - rank(b) || nodeName(a).localeCompare(nodeName(b)));
 }
 
-/** The remedies that do without the recorded copy: a backup, then data of unknown age, then no data. */
+/** The remedies that do without the recorded copy: a backup and other copies, then no data. */
 function withoutCopy(scene: Scene): Remedy[] {
   const { view, volume, name, reference, table } = scene;
   const followed = directoryOfPin(view, name);
@@ -172,7 +178,6 @@ function withoutCopy(scene: Scene): Remedy[] {
   const receivers = volume.Operation
     ? []
     : nodes.filter((node) => !refusalOfHost(node) && !refusalOfOverwrite(volume, node, true));
-  const old = oldCopy(scene, receivers);
   const holders = nodesWithData(view, name).filter(
     ({ ID }) =>
       ID !== volume.NodeID &&
@@ -180,14 +185,16 @@ function withoutCopy(scene: Scene): Remedy[] {
       !copyOn(view.get('node', ID), name)?.IsExternal,
   );
   const empty = nodes.find((node) => reportsVolumes(node) && !mayHoldData(copyOn(node, name)));
+  const copies = holders.map((node) =>
+    copyRemedy(
+      volume,
+      copyOn(node, name)?.Marker,
+      `the copy on ${nodeName(node)}`,
+      `shoal volume assign ${name} ${reference(node.ID)}`,
+    ),
+  );
   return [
-    ...backup(scene, receivers),
-    ...(old.length + holders.length > 0 ? [comparison(name)] : []),
-    ...old,
-    ...holders.map((node) => ({
-      Text: `to use the older copy on ${nodeName(node)} and give up all later changes`,
-      Command: `shoal volume assign ${name} ${reference(node.ID)}`,
-    })),
+    ...bestFirst(name, backup(scene, receivers), [...oldCopy(scene, receivers), ...copies]),
     ...(empty
       ? [
           {
@@ -262,22 +269,60 @@ function mayLackEarlierData(volume: Volume): boolean {
   return volume.AssignedGeneration !== undefined && volume.Restored?.Series !== seriesOf(volume);
 }
 
-/**
- * The newest old copy that can be read now. Its name does not tell the age of its data: a node that was away sets its
- * outdated data aside only when it returns.
- */
-function oldCopy({ view, name, reference }: Scene, receivers: readonly ClusterNode[]): Remedy[] {
-  const copy = oldCopiesOf(view, name).find(({ IsNodeDown }) => !IsNodeDown);
-  const [node] = receivers;
-  if (!copy || !node) return [];
-  const setAside = timeText(new Date(timeOfOldCopy(copy.Name)!).toISOString());
-  const steps = [
-    `shoal volume assign ${copy.Name} ${reference(copy.NodeID as NodeId)}`,
-    `shoal volume export ${copy.Name} - | shoal volume import --force --node ${reference(node.ID)} ${name} -`,
-    `shoal volume rm ${copy.Name}`,
+/** The best old copy that can be read now. */
+function oldCopy({ view, volume, name, reference }: Scene, [receiver]: readonly ClusterNode[]): CopyRemedy[] {
+  if (!receiver) return [];
+  const readable = oldCopiesOf(view, name).filter(({ IsNodeDown }) => !IsNodeDown);
+  const remedies = readable.map(({ Name, Node, NodeID }) => {
+    const copy = copyOn(view.get('node', NodeID as NodeId), Name);
+    const steps = [
+      `shoal volume assign ${Name} ${reference(NodeID as NodeId)}`,
+      `shoal volume export ${Name} - | shoal volume import --force --node ${reference(receiver.ID)} ${name} -`,
+      `shoal volume rm ${Name}`,
+    ];
+    // An old copy with a marker of its own was recorded, so tasks may have changed it.
+    const marker = copy?.Marker ? undefined : copy?.FormerMarker;
+    return copyRemedy(volume, marker, `the old copy on ${Node}`, steps.join(' && '));
+  });
+  return remedies.sort(compareCopies).slice(0, 1);
+}
+
+function copyRemedy(
+  volume: Volume,
+  marker: VolumeMarker | undefined,
+  copy: string,
+  Command: string,
+): CopyRemedy {
+  const use = lastUseOfCopy(volume, marker);
+  const replaced = use?.isReplaced
+    ? ' and was replaced by a restore, an import or "shoal volume assign"'
+    : '';
+  const age = use ? `which was in use until ${timeText(use.until)}${replaced}` : 'whose age is unknown';
+  const Text = `go back to ${copy}, ${age}, and give up all later changes`;
+  return {
+    remedy: { Text, Command, ...(use && { DataFrom: use.until }) },
+    isContinued: use?.isReplaced === false,
+  };
+}
+
+function compareCopies(a: CopyRemedy, b: CopyRemedy): number {
+  const timeOf = ({ remedy }: CopyRemedy) => remedy.DataFrom ?? '';
+  return Number(b.isContinued) - Number(a.isContinued) || timeOf(b).localeCompare(timeOf(a));
+}
+
+/** Data that a user has replaced follows the backup even if it is newer, because it may be empty or damaged. */
+function bestFirst(name: string, ofBackup: readonly Remedy[], copies: readonly CopyRemedy[]): Remedy[] {
+  const savedAt = ofBackup.find(({ DataFrom }) => DataFrom)?.DataFrom;
+  const isNewer = ({ remedy, isContinued }: CopyRemedy) =>
+    isContinued && savedAt !== undefined && Date.parse(remedy.DataFrom!) > Date.parse(savedAt);
+  const sorted = copies.toSorted(compareCopies);
+  const others = sorted.filter((copy) => !isNewer(copy));
+  return [
+    ...sorted.filter(isNewer).map(({ remedy }) => remedy),
+    ...ofBackup,
+    ...(others.length > 0 ? [comparison(name)] : []),
+    ...others.map(({ remedy }) => remedy),
   ];
-  const Text = `go back to the old copy on ${copy.Node}, whose data is from before ${setAside} and can be much older, and give up all later changes`;
-  return [{ Text, Command: steps.join(' && ') }];
 }
 
 function timeText(time: string): string {

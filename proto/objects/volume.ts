@@ -18,6 +18,8 @@ export interface Volume extends Meta<VolumeId> {
   AssignedGeneration?: number;
   /** The last restore. The later snapshots of that series continue data that a user has chosen. At: RFC 3339. */
   Restored?: { Series: string; At: string };
+  /** How the last generations ended, the oldest first. Managers of 0.3.0 leave gaps. */
+  Ended?: EndedGeneration[];
   /** No task has started on the volume yet. The record is removed again if none does. */
   IsReserved?: true;
   /** What the owner has reported of this generation. From then on, a task starts only while that is still there. */
@@ -33,6 +35,14 @@ export interface Volume extends Meta<VolumeId> {
   FormerOwners?: { Generation: number; NodeIDs: NodeId[] };
   /** Absent until a backup was attempted or a schedule applies. */
   Backup?: BackupState;
+}
+
+export interface EndedGeneration {
+  Generation: number;
+  /** RFC 3339. A copy of this generation has all changes up to this time. */
+  Until: string;
+  /** The next generation began with the same data. Otherwise a user has replaced the data. */
+  IsMoved?: true;
 }
 
 /** A removed volume of which nodes may still have copies, so that a later service does not start on one of them. */
@@ -124,6 +134,8 @@ export interface VolumeCopy {
   Stack?: string;
   /** Absent where the cluster has not marked the volume, or the agent can't see the engine's directories. */
   Marker?: VolumeMarker;
+  /** Only of an old copy: the marker that its data had when it was set aside. */
+  FormerMarker?: VolumeMarker;
 }
 
 /** Kept beside a volume's data, and removed with it. */

@@ -2,12 +2,16 @@
  * The names and labels of the engine volumes that hold data before and after it is that of a recorded volume. Pure.
  * The leader finds them by their names in the nodes' reports; an agent removes only those that also have the label.
  */
-import type { VolumeId } from '../objects/ids.ts';
+import { asId, type VolumeId } from '../objects/ids.ts';
+import type { Labels } from '../objects/service-spec.ts';
+import type { VolumeMarker } from '../objects/volume.ts';
 
 /** Its value is the name of the recorded volume. */
 export const stagingLabel = 'shoal.volume.staging-of';
 /** Its value is the name of the recorded volume. */
 export const oldCopyLabel = 'shoal.volume.old-copy-of';
+/** Its value has the form ID/GENERATION. */
+const formerMarkerLabel = 'shoal.volume.former-marker';
 
 export const oldCopyKeptMs = 7 * 24 * 3_600_000;
 /** Leaves room for the suffix in a file name. */
@@ -27,6 +31,20 @@ export function operationOfStaging(name: string): string | undefined {
 export function oldCopyName(name: string, timeMs: number): string {
   const stamp = new Date(timeMs).toISOString().slice(0, 19).replace(/[-:]/g, '').replace('T', '-');
   return `${name.slice(0, longestPrefix)}.old-${stamp}`;
+}
+
+/** `marker`: the marker of the data that is set aside. */
+export function oldCopyLabels(name: string, marker: VolumeMarker | undefined): Labels {
+  return {
+    [oldCopyLabel]: name,
+    ...(marker && { [formerMarkerLabel]: `${marker.ID}/${marker.Generation}` }),
+  };
+}
+
+/** The marker that oldCopyLabels was given. */
+export function formerMarkerOf(labels: Readonly<Labels>): VolumeMarker | undefined {
+  const [, id, generation] = /^(.+)\/(\d{1,9})$/.exec(labels[formerMarkerLabel] ?? '') ?? [];
+  return id === undefined ? undefined : { ID: asId<VolumeId>(id), Generation: Number(generation) };
 }
 
 /** When the data became an old copy; undefined for other names than those of oldCopyName. */

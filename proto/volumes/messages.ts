@@ -14,12 +14,16 @@ const maxIdLength = 64;
 
 export function wireInventory(copies: readonly VolumeCopy[]): VolumeInventory {
   return {
-    volumes: copies.map(({ Name, IsExternal, Stack, Marker, Path }) => ({
+    volumes: copies.map(({ Name, IsExternal, Stack, Marker, FormerMarker, Path }) => ({
       name: Name,
       ...(IsExternal && { is_external: true }),
       ...(Path && { is_external: true, path: Path }),
       ...(Stack && { stack: Stack }),
       ...(Marker && { marker_id: Marker.ID, marker_generation: Marker.Generation }),
+      ...(FormerMarker && {
+        former_marker_id: FormerMarker.ID,
+        former_marker_generation: FormerMarker.Generation,
+      }),
     })),
   };
 }
@@ -30,11 +34,16 @@ export function inventoryOfWire({ volumes = [] }: VolumeInventory): VolumeCopy[]
   for (const entry of volumes.slice(0, maxReportedVolumes)) {
     const { name = '', is_external, stack, marker_id: id = '', marker_generation: Generation = 0 } = entry;
     if (name === '' || name.length > maxNameLength || id.length > maxIdLength) continue;
+    const { former_marker_id: formerId = '', former_marker_generation: formerGeneration = 0 } = entry;
     byName.set(name, {
       Name: name,
       ...(entry.path ? { Path: entry.path.slice(0, maxPathLength) } : is_external && { IsExternal: true }),
       ...(stack && name.startsWith(`${stack}_`) && { Stack: stack }),
       ...(id !== '' && { Marker: { ID: asId<VolumeId>(id), Generation } }),
+      ...(formerId !== '' &&
+        formerId.length <= maxIdLength && {
+          FormerMarker: { ID: asId<VolumeId>(formerId), Generation: formerGeneration },
+        }),
     });
   }
   return [...byName.values()].sort((a, b) => (a.Name < b.Name ? -1 : 1));

@@ -7,7 +7,7 @@ import { dirname, join } from 'node:path';
 import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import { flushDirectory } from '../../../proto/runtime/durable-file.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
-import { oldCopyLabel, oldCopyName, stagingLabel } from '../../../proto/volumes/copy-names.ts';
+import { oldCopyLabels, oldCopyName, stagingLabel } from '../../../proto/volumes/copy-names.ts';
 import { taskIdLabel } from '../../engine/container-spec.ts';
 import type { EngineVolume } from '../../engine/engine-volumes.ts';
 import type { VolumeContext } from '../handler-types.ts';
@@ -94,12 +94,15 @@ export async function retire(context: Context, name: string, marker: VolumeMarke
   await volumes.remove(name);
 }
 
-async function keepAsOldCopy({ volumes, clock }: Context, { name, directory }: EngineVolume): Promise<void> {
+async function keepAsOldCopy(
+  { volumes, clock }: Context,
+  { name, directory, marker }: EngineVolume,
+): Promise<void> {
   if (directory === undefined || (await isEmpty(directory))) return;
   for (let timeMs = clock.now(); ; timeMs += 1_000) {
     const old = oldCopyName(name, timeMs);
     if (await volumes.inspect(old)) continue;
-    await volumes.create(old, { [oldCopyLabel]: name });
+    await volumes.create(old, oldCopyLabels(name, marker));
     return moveData(directory, old);
   }
 }

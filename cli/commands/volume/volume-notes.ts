@@ -77,8 +77,9 @@ async function waysToLeave(client: ApiClient, users: readonly BoundUser[]): Prom
     const { Volumes = [] } = plan?.Stays ?? {};
     const [first, ...others] = Volumes.filter(isDirectoryName);
     const named = others.map((other) => ` --with ${other}`).join('');
+    const target = plan?.Targets.find(({ ID }) => ID === plan.NodeID)?.Name ?? 'NODE';
     if (!plan?.Stays) ways.add(`shoal node drain ${Node} --move-volumes`);
-    else if (first) ways.add(`shoal volume move ${first} NODE${named}`);
+    else if (first) ways.add(`shoal volume move ${first} ${target}${named}`);
   }
   return ways;
 }

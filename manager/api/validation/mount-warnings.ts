@@ -1,13 +1,20 @@
 /** The warnings about mounts and backups that a change of services returns. Pure. */
 
 import type { MountWarning } from '../../../proto/api/volumes.ts';
+import { nodeName } from '../../../proto/objects/node.ts';
 import type { Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import type { Change } from '../../model/change.ts';
 import type { View } from '../../model/view.ts';
 import { scheduleOfLabels } from '../../model/volumes/backup-policy.ts';
+import { claimsOfSlot, volumeNamed } from '../../model/volumes/claims.ts';
+import { copyOn, nodesWithData } from '../../model/volumes/copies.ts';
+import { lastUses } from '../../model/volumes/last-use.ts';
 import { backupLabel, mountWarnings, unsavedData } from '../../model/volumes/mount-warnings.ts';
 import { SpeculativeView } from '../../store/speculative-view.ts';
 import { leftVolumeWarnings } from './left-volumes.ts';
+
+/** A service may ask for any number of replicas, and the check must not hold up the manager. */
+const checkedSlots = 100;
 
 /** The warnings for the services with the names of `specs`, as they will be after `changes`. */
 export function mountWarningsAfter(
@@ -32,6 +39,7 @@ export function mountWarningsAfter(
         Message: `it has a backup schedule, but ${one.Message}`,
       })),
       ...endedBackups(view, service),
+      ...doubtfulAdoptions(after, service),
     ])
     .map(({ Service, Message, Remedy }) => `service ${Service}: ${Message}. ${capitalized(Remedy)}`)
     .concat(left);
@@ -39,6 +47,28 @@ export function mountWarningsAfter(
 
 function capitalized(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
+/**
+ * Names the copies that a service is about to adopt although they may be left from a removed volume. They can't be
+ * refused: 0.3.0 remembers no removals, and the right data of a restored or new cluster has unknown markers too.
+ */
+function doubtfulAdoptions(view: View, { ID, Spec }: Service): MountWarning[] {
+  const slots = Array.from(
+    { length: Math.min(Spec.Mode.Replicated?.Replicas ?? 1, checkedSlots) },
+    (_, at) => at + 1,
+  );
+  const names = new Set(slots.flatMap((Slot) => claimsOfSlot(view, { ServiceID: ID, Slot }, Spec)));
+  return [...names].flatMap((name) => {
+    const [node, ...others] = volumeNamed(view, name) ? [] : nodesWithData(view, name);
+    if (!node || others.length > 0 || lastUses(view, name).length > 0) return [];
+    if (!copyOn(node, name)?.Marker && view.find('removedVolume', 'name', name).length === 0) return [];
+    return {
+      Service: Spec.Name,
+      Message: `it starts on the existing volume ${name} on node ${nodeName(node)}, which may be left from a removed volume or an earlier cluster`,
+      Remedy: `if it has started on the wrong data, remove the service, run "shoal volume rm ${name}", and deploy it again`,
+    };
+  });
 }
 
 /** A deploy replaces all labels, also those that were set with flags. `before` is the store without the change. */

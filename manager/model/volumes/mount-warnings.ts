@@ -5,7 +5,7 @@
 
 import type { MountWarning } from '../../../proto/api/volumes.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
-import type { Mount, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
+import type { ClusterNode, Mount, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { backupSettingsOf } from '../../../proto/options/backup-options.ts';
 import { matchesConstraints, parseConstraints } from '../../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../../proto/options/service-options.ts';
@@ -26,19 +26,26 @@ import { unrecordedPaths, writtenPaths } from './directories.ts';
 
 export const backupLabel = /^shoal\.backup(\.|$)/;
 const placementLabel = /^shoal\.volume\.(sticky|overlap)$/;
+const anyNode = 'node.hostname==NODE';
 const optOut = 'add the label shoal.volume.sticky=false';
 
-export function mountWarnings(view: View, service: Service): MountWarning[] {
+/** `Constraint` ends the warning, and keeps the service where its data is. */
+export function mountWarnings(view: View, service: Service): (MountWarning & { Constraint?: string })[] {
   if (!service.Spec.TaskTemplate.ContainerSpec?.Mounts?.length) return [];
   const warnings = [
     ...placementWarnings(view, service),
     ...orderWarnings(service),
     ...labelWarnings(service),
   ];
-  return warnings.map(([Message, Remedy]) => ({ Service: service.Spec.Name, Message, Remedy }));
+  return warnings.map(([Message, Remedy, Constraint]) => ({
+    Service: service.Spec.Name,
+    Message,
+    Remedy,
+    ...(Constraint && { Constraint }),
+  }));
 }
 
-type Warning = readonly [message: string, remedy: string];
+type Warning = readonly [message: string, remedy: string, constraint?: string | undefined];
 
 /** A compose file has three places for labels, and only those of the service are options. */
 function labelWarnings({ Spec }: Service): Warning[] {
@@ -82,7 +89,7 @@ function placementWarnings(view: View, service: Service): Warning[] {
   if (sticky) return [];
   const claims = claimsOfSlot(view, { ServiceID: ID, Slot: 1 }, Spec);
   const binds = claims.length === 0 ? writableBinds(Spec) : [];
-  const bindWarnings = binds.length > 0 ? [bindWarning(binds)] : [];
+  const bindWarnings = binds.length > 0 ? [bindWarning(binds, constraintOfTasks(view, service))] : [];
   if (isSingle(Spec)) return bindWarnings;
   const common = shared.map(({ nameIn }) => nameIn(1)).find((name) => claims.includes(name));
   if (common !== undefined) return [oneNodeWarning(view, common)];
@@ -121,18 +128,37 @@ function replicasWarning(names: readonly string[]): Warning {
 
 function oneNodeWarning(view: View, name: string): Warning {
   const volume = volumeNamed(view, name);
-  const node = volume && view.get('node', volume.NodeID)?.Description.Hostname;
+  const constraint = constraintFor(view, view.get('node', volume?.NodeID));
   return [
     `all of its replicas run on ${volume ? `node ${ownerName(view, volume)}` : 'one node'}, because they share volume ${name}`,
-    `use a network volume or a volume for each replica to spread them, or confirm this with the constraint node.hostname==${node ?? 'NODE'}`,
+    `use a network volume or a volume for each replica to spread them, or confirm this with the constraint ${constraint ?? anyNode}`,
+    constraint,
   ];
 }
 
-function bindWarning(paths: readonly string[]): Warning {
+function bindWarning(paths: readonly string[], constraint: string | undefined): Warning {
   return [
     `it writes to ${paths.join(', ')} on its node, and a task that runs on another node doesn't find that data`,
-    `use a named volume or the constraint node.hostname==NODE, or ${optOut} if all nodes share the path`,
+    `use a named volume or the constraint ${constraint ?? anyNode}, or ${optOut} if all nodes share the path`,
+    constraint,
   ];
+}
+
+/** Undefined unless all running tasks of the service are on one node. */
+function constraintOfTasks(view: View, { ID }: Service): string | undefined {
+  const running = view.find('task', 'service', ID).filter(({ Status }) => Status.State === 'running');
+  const [nodeId, ...others] = new Set(running.map(({ NodeID }) => NodeID));
+  return others.length === 0 ? constraintFor(view, view.get('node', nodeId)) : undefined;
+}
+
+function constraintFor(view: View, node: ClusterNode | undefined): string | undefined {
+  if (!node) return undefined;
+  const { Hostname } = node.Description;
+  const isUnique = view
+    .list('node')
+    .every((one) => one.ID === node.ID || one.Description.Hostname !== Hostname);
+  // A node chooses its own name, and the constraint becomes part of a command.
+  return isUnique && /^[\w.-]+$/.test(Hostname) ? `node.hostname==${Hostname}` : `node.id==${node.ID}`;
 }
 
 /** A node has found its directories long before. */

@@ -8,13 +8,17 @@ import {
   stackLabel,
   type Volume,
 } from '../../../proto/objects/objects.ts';
+import type { VolumeMarker } from '../../../proto/objects/volume.ts';
 import { operationOfStaging, timeOfOldCopy } from '../../../proto/volumes/copy-names.ts';
 import { newMeta } from '../change.ts';
 import { canStore } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { volumeNamed } from './claims.ts';
-import { isRemovedCopy, mayHoldData, nodesWithData } from './copies.ts';
+import { damageOf, isRemovedCopy, mayHoldData, nodesWithData } from './copies.ts';
 import { boundUsersOf, usersOf } from './users.ts';
+
+/** Copies of earlier generations have no known age. */
+const keptGenerations = 10;
 
 /** `node` need not be in the cluster yet: the first one that joins with its name and the volume becomes the owner. */
 export function newVolume(
@@ -50,6 +54,30 @@ export function newRemovedVolume(
  */
 export function nextGeneration({ Seen: _, IsReserved: __, ...volume }: Volume, node: ClusterNode): Volume {
   return { ...volume, NodeID: node.ID, Hostname: nodeName(node), Generation: volume.Generation + 1 };
+}
+
+/**
+ * Notes when the present generation ends, which is the age of the copy that it leaves behind. The time at which that
+ * copy is set aside would be wrong, because a node that was away does that only when it returns.
+ */
+export function withEndedGeneration(view: View, volume: Volume, now: number, isMoved = false): Volume {
+  const owner = view.get('node', volume.NodeID);
+  if (!owner || damageOf(view, volume)) return volume;
+  const Until = new Date(owner.Private.DownSince ?? owner.Private.EngineDownSince ?? now).toISOString();
+  const ended = { Generation: volume.Generation, Until, ...(isMoved && { IsMoved: true as const }) };
+  return { ...volume, Ended: [...(volume.Ended ?? []), ended].slice(-keptGenerations) };
+}
+
+/**
+ * Until when a copy with this marker was the volume's data; undefined when that is not known. `isReplaced`: the volume's
+ * present data may not come from that copy.
+ */
+export function lastUseOfCopy({ ID, Generation, Ended = [] }: Volume, marker: VolumeMarker | undefined) {
+  if (marker?.ID !== ID) return undefined;
+  const since = Ended.filter((ended) => ended.Generation >= marker.Generation);
+  if (since[0]?.Generation !== marker.Generation) return undefined;
+  const moves = since.filter(({ IsMoved }) => IsMoved).length;
+  return { until: since[0].Until, isReplaced: moves < Generation - marker.Generation };
 }
 
 /** The series of the volume's new snapshots. Another one begins whenever the data may lack what earlier backups have. */

@@ -12,7 +12,7 @@ import type { ReplaceOperation, ReplaceStep } from '../../../proto/volumes/opera
 import type { StagingNeeds } from '../../../proto/volumes/transfer-requests.ts';
 import { refusalOfNewDirectories } from '../../model/volumes/directories.ts';
 import { afterActivation, hasData, refusalOfOverwrite } from '../../model/volumes/operations.ts';
-import { nextGeneration } from '../../model/volumes/records.ts';
+import { nextGeneration, withEndedGeneration } from '../../model/volumes/records.ts';
 import { liveTasksOf, tasksUsing } from '../../model/volumes/users.ts';
 import { refusalOfNewOwner } from './move-targets.ts';
 import type { OperationRun } from './operation-run.ts';
@@ -172,7 +172,13 @@ async function commit(run: Run, source: DataSource): Promise<void> {
   await run.update({ Step: 'activate', IsCommitted: true, Progress }, (volume) => {
     if (volume.Operation?.IsCommitted) return volume;
     check(run, source);
-    return nextGeneration(source.committed?.(volume) ?? volume, targetOf(run));
+    const ended = withEndedGeneration(
+      run.view,
+      volume,
+      run.context.clock.now(),
+      run.operation.Kind === 'move',
+    );
+    return nextGeneration(source.committed?.(ended) ?? ended, targetOf(run));
   });
 }
 

@@ -19,7 +19,7 @@ import { waitFor } from '../../agent/wait.ts';
 import { runRemedy } from '../../cli/diagnosis/run-remedy.ts';
 import { base64, succeeds } from '../api/access/two-stacks.ts';
 import { mountingSpec, TestVolumes, volumeMount } from '../api/extensions/volumes/test-volumes.ts';
-import { TestApi } from '../api/host.ts';
+import { TestApi, testTask } from '../api/host.ts';
 import { TransferCluster } from './operations/transfer-cluster.ts';
 
 const minute = 60_000;
@@ -113,7 +113,7 @@ describe('remedies for a volume', function () {
       first!,
       /backup of .* \(the data is 15 minutes old\): shoal volume restore orders aa11 --node h2 --force$/,
     );
-    assert.match(second!, /old copy on h3, whose data is from before .* can be much older/);
+    assert.match(second!, /old copy on h3, whose age is unknown/);
     assert.match(last!, /--empty$/);
     clock.advance(10 * minute);
     assert.deepEqual(problem(), before);
@@ -121,6 +121,52 @@ describe('remedies for a volume', function () {
     // A node that returns after the backup sets data aside that is older than the backup.
     cluster.report('h3', oldCopyName('orders', clock.now()));
     assert.equal((await startRestore(ways()[0])).Target, cluster.node('h2').ID);
+  });
+
+  it('dates a copy by the failure of its node, and offers replaced data after the backup, the newest first', async () => {
+    await cluster.create('db', ['orders']);
+    const { clock } = cluster.host;
+    const assign = (Node: string) =>
+      succeeds(cluster.api.post('/swarm/volumes/orders/assign', { Node, Empty: true }));
+    const markerOf = (Generation: number) => ({ ID: cluster.volume('orders').ID, Generation });
+    backUp('aa11');
+    cluster.markDown('h1');
+    clock.advance(20 * minute);
+    await assign('h2');
+    cluster.report('h2', 'orders', { Marker: markerOf(2) });
+    clock.advance(5 * minute);
+    await assign('h3');
+    clock.advance(5 * minute);
+    cluster.changeNode('h1', { Status: { ...cluster.node('h1').Status, State: 'ready' } });
+    cluster.report('h1', oldCopyName('orders', clock.now()));
+    cluster.markDown('h3');
+    const lines = ways().map((one) => remedyLine(one, clock.now()));
+    assert.match(lines[0]!, /restore the backup.*45 minutes old/);
+    assert.match(lines[1]!, /the copy on h2, which .* was replaced.*is 5 minutes old/);
+    assert.match(lines[2]!, /the copy on h1, which .* was replaced.*30 minutes old/);
+    assert.match(lines[3]!, /the old copy on h1, whose age is unknown/);
+    await run(ways()[2]);
+    assert.equal(problem(), undefined);
+  });
+
+  it('offers the copy of a move first, unless the backup is newer or the data was replaced since', async () => {
+    await cluster.create('db', ['orders']);
+    const { clock } = cluster.host;
+    backUp('aa11');
+    const Until = new Date(clock.now()).toISOString();
+    const FormerMarker = { ID: cluster.volume('orders').ID, Generation: 1 };
+    cluster.report('h3', oldCopyName('orders', clock.now()), { FormerMarker });
+    cluster.report('h2', oldCopyName('orders', clock.now() + minute));
+    cluster.changeVolume('orders', { Generation: 2, Ended: [{ Generation: 1, Until, IsMoved: true }] });
+    cluster.markDown('h1');
+    const order = () => ways().flatMap(({ Text }) => /backup|old copy on h\d/.exec(Text) ?? []);
+    assert.deepEqual([order(), ways()[0]!.DataFrom], [['old copy on h3', 'backup'], Until]);
+    // A manager of 0.3.0 does not note how it ends a generation.
+    cluster.changeVolume('orders', { Generation: 3 });
+    assert.deepEqual(order(), ['backup', 'old copy on h3']);
+    cluster.changeVolume('orders', { Generation: 2 });
+    backUp('bb22');
+    assert.deepEqual(order(), ['backup', 'old copy on h3']);
   });
 
   it('shows the snapshots first when the last backup may be that of an empty volume', async () => {
@@ -208,7 +254,8 @@ describe('remedies for a volume', function () {
     backUp('aa11');
     saved = saved.map((one) => ({ ...one, together: [directory] }));
     cluster.changeVolume(directory, { Backup: cluster.volume('orders').Backup! });
-    cluster.changeNode('h1', { Spec: { ...cluster.node('h1').Spec, Availability: 'drain' } });
+    const notes = await run({ Text: '', Command: 'shoal node update --availability drain h1' });
+    assert.match(notes, new RegExp(`on other nodes: shoal volume move ${directory} h[23]$`, 'm'));
     assert.equal(commands()[1], `shoal volume move orders h2 --with ${directory}`);
     cluster.markDown('h1');
     assert.match(ways()[0]!.Text, new RegExp(`also of ${directory}`));
@@ -216,6 +263,24 @@ describe('remedies for a volume', function () {
       (await startRestore(ways()[0])).Snapshots.map(({ To }) => To),
       ['orders', directory],
     );
+  });
+
+  it('names the node in the constraint that ends a warning about mounts', async () => {
+    await cluster.create('web', ['orders'], { Mode: { Replicated: { Replicas: 2 } } });
+    const spec = mountingSpec('app', [{ Type: 'bind', Source: '/srv/app', Target: '/data' }]);
+    const { ID } = (await succeeds(cluster.api.post('/services/create', spec))).json;
+    const object = testTask(cluster.host, ID, { NodeID: cluster.node('h2').ID });
+    cluster.host.apply([{ op: 'create', kind: 'task', object }]);
+    const advice = () =>
+      cluster.host.problems.list().flatMap((one) => (one.ID.endsWith('mounts') ? one.Advice : []));
+    assert.doesNotMatch(JSON.stringify(advice()), /NODE/);
+    const remedies = advice().filter(({ Command }) => Command);
+    assert.deepEqual(remedies.map(({ Command }) => Command).sort(), [
+      'shoal service update --constraint-add node.hostname==h1 web',
+      'shoal service update --constraint-add node.hostname==h2 app',
+    ]);
+    for (const remedy of remedies) await run({ ...remedy, Command: `${remedy.Command} --detach` });
+    assert.deepEqual(advice(), []);
   });
 
   const others: [string, () => unknown][] = [
@@ -261,6 +326,7 @@ describe('remedies that copy the data of a volume', function () {
   it('move it off a drained node, and go back to the old copy when the new node is lost', async () => {
     const { world, source, target, socketPath } = cluster;
     world.setNode('n1', { Spec: { Availability: 'drain' } });
+    const startMs = Date.now();
     await runRemedy(socketPath, remedy(/to run its services on n2/));
     await cluster.isCompleteOn(target);
     assert.deepEqual(problems(), []);
@@ -274,7 +340,10 @@ describe('remedies that copy the data of a volume', function () {
     });
     target.kill();
     world.removeNode('n2');
-    await runRemedy(socketPath, remedy(/old copy on n1/));
+    const back = remedy(/old copy on n1, which was in use until \S+, and give up/);
+    const untilMs = Date.parse(back?.DataFrom ?? '');
+    assert.ok(startMs < untilMs && untilMs < Date.now(), JSON.stringify(problems()));
+    await runRemedy(socketPath, back);
     await waitFor(() => world.nodes('db').join() === 'n1', 20_000, 'the task on n1');
     assert.deepEqual(problems(), []);
     assert.equal(statSync(source.engine.path('data', 'payload')).size, 2 ** 20);

@@ -3,7 +3,7 @@
 import { type AssignResponse, userName } from '../../../../proto/api/volumes.ts';
 import type { VolumeId } from '../../../../proto/objects/ids.ts';
 import { nodeName } from '../../../../proto/objects/node.ts';
-import type { ClusterNode } from '../../../../proto/objects/objects.ts';
+import type { ClusterNode, VolumeCopy } from '../../../../proto/objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../../../proto/options/placement-constraint.ts';
 import { serviceOption } from '../../../../proto/options/service-options.ts';
 import { isSlotPin } from '../../../../proto/options/volume-mounts.ts';
@@ -25,9 +25,10 @@ import {
 import { directoryOfPin, placedSpec, reasonToStay } from '../../../model/volumes/directories.ts';
 import { withOutcome } from '../../../model/volumes/operations.ts';
 import { presentUsersOf } from '../../../model/volumes/present-users.ts';
-import { newVolume, nextGeneration } from '../../../model/volumes/records.ts';
+import { newVolume, nextGeneration, withEndedGeneration } from '../../../model/volumes/records.ts';
 import { boundUsersOf, namesPlacedWith, usersOf } from '../../../model/volumes/users.ts';
 import { SpeculativeView } from '../../../store/speculative-view.ts';
+import { otherCopy } from './copies/listing.ts';
 import { requireNoOperation } from './volume-lookup.ts';
 
 /** The engine's rule for the names of local volumes. */
@@ -61,7 +62,7 @@ export function assignmentChanges(view: View, assignment: Assignment): Change[] 
   const mayBeLost = damageOf(view, volume) || (!volume.Seen && !isSlotPin(name) && reportsVolumes(node));
   if (volume.NodeID === node.ID && !mayBeLost) return [];
   const idle = withOutcome(volume, now, 'its node was removed, and the volume was assigned to another node');
-  const next = nextGeneration(idle, node);
+  const next = nextGeneration(withEndedGeneration(view, idle, now), node);
   return [{ op: 'update', kind: 'volume', object: { ...next, AssignedGeneration: next.Generation } }];
 }
 
@@ -116,7 +117,7 @@ function checkCopy(view: View, { name, node, isEmpty }: Assignment): void {
     );
   if (isEmpty && mayHoldData(copy))
     refuse(
-      `node ${host} has a copy of volume ${name} that may hold data. Leave out --empty to use that copy. To start without it, first run \`docker volume rm ${name}\` on ${host}`,
+      `node ${host} has a copy of volume ${name} that may hold data. Leave out --empty to use that copy. To start without it, first run ${copyRemoval(view, node, copy)}`,
     );
   if (isEmpty || mayHoldData(copy)) return;
   const volume = volumeNamed(view, name);
@@ -134,6 +135,14 @@ function checkCopy(view: View, { name, node, isEmpty }: Assignment): void {
     'add --empty to start without data there',
   ];
   refuse(`node ${host} has no copy of volume ${name}: ${ways.join(', or ')}`);
+}
+
+/** `shoal volume rm --node` removes only left-over copies, and only on a node that is up. */
+function copyRemoval(view: View, node: ClusterNode, copy: VolumeCopy): string {
+  const { Name, Node, Status, IsNodeDown, IsLastResort } = otherCopy(view, node, copy);
+  if (volumeNamed(view, Name)?.NodeID === node.ID || Status === 'in-use' || IsNodeDown)
+    return `\`docker volume rm ${Name}\` on ${Node}`;
+  return `\`shoal volume rm ${IsLastResort ? '--force ' : ''}--node ${Node} ${Name}\``;
 }
 
 /** What the user is told about `changes`, which have not been applied to `view`. */

@@ -11,6 +11,7 @@ import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { taskIdLabel } from '../../../../agent/engine/container-spec.ts';
+import { copyOf } from '../../../../agent/volumes/inventory.ts';
 import { LocalVolumes } from '../../../../agent/volumes/local-volumes.ts';
 import { transferHandlers } from '../../../../agent/volumes/transfer/transfer.ts';
 import { ApiClient } from '../../../../cli/client/api-client.ts';
@@ -32,6 +33,7 @@ import { createRpcServer, type RpcServer } from '../../../../proto/rpc/grpc-serv
 import { transferProtocol } from '../../../../proto/rpc/link-version.ts';
 import { asShoalError, ShoalError } from '../../../../proto/runtime/errors.ts';
 import { silentLog, untilAborted } from '../../../../proto/runtime/runtime.ts';
+import { inventoryOfWire, wireInventory } from '../../../../proto/volumes/messages.ts';
 import { DirectoryEngine, runningContainer } from '../../../agent/volumes/transfer/directory-engine.ts';
 import { waitFor } from '../../../agent/wait.ts';
 import { StandInSsh, standInHost } from '../../../cli/client/stand-in-ssh.ts';
@@ -269,7 +271,7 @@ export class TransferCluster {
       const before = engine.names().join();
       const volumes = await engine.list();
       if (before !== engine.names().join()) continue;
-      const copies = volumes.map(({ name, marker }) => ({ Name: name, ...(marker && { Marker: marker }) }));
+      const copies = inventoryOfWire(wireInventory(volumes.map(copyOf)));
       if (JSON.stringify(copies) !== JSON.stringify(this.world.store.get('node', id)?.Volumes))
         this.world.has(id, ...copies);
       return;

@@ -1,7 +1,9 @@
 /** Data that is left over on nodes: how it is listed and removed, and what updates say about it. */
 import assert from 'node:assert/strict';
+import type { ManagedCluster } from '../../../../../manager/api/api-host.ts';
 import type { OtherCopy } from '../../../../../proto/api/volumes.ts';
 import { runProgram } from '../../../../cli/clusters/daemon.ts';
+import { runRemedy } from '../../../../cli/diagnosis/run-remedy.ts';
 import { succeeds } from '../../access/two-stacks.ts';
 import { TestApi, testTask } from '../../host.ts';
 import { mountingSpec, TestVolumes, volumeMount } from './test-volumes.ts';
@@ -76,6 +78,35 @@ describe('left-over copies of volumes', function () {
     cluster.markDown('h1');
     assert.match((await remove('data', 'h2')).json.message, /may be all that is left.*--force/);
     assert.match((await remove(old, 'h3')).json.message, /may be all that is left/);
+  });
+
+  it('names a command that removes the copy which prevents `assign --empty`, also while the data is lost', async () => {
+    cluster.markDown('h1');
+    const { volumeHosts } = (cluster.host.membership() as { cluster: ManagedCluster }).cluster;
+    Object.assign(volumeHosts, { request: async () => cluster.report('h2', 'data', 'none') });
+    const assign = () => cluster.api.post('/swarm/volumes/data/assign', { Node: 'h2', Empty: true });
+    const Command = /`(shoal .*)`/.exec((await assign()).json.message)?.[1] ?? '';
+    await runRemedy(cluster.api.socketPath, { Text: '', Command });
+    await succeeds(assign());
+  });
+
+  it('warns when a deploy adopts a copy that may be that of a removed volume', async () => {
+    const warnings = async (name: string) =>
+      ((await cluster.create(name, [name])).json.Warnings ?? []).join();
+    // A manager of 0.3.0 removes the record and remembers nothing.
+    cluster.record('wiki', 'h2');
+    cluster.host.apply([{ op: 'remove', kind: 'volume', id: cluster.volume('wiki').ID }]);
+    assert.match(await warnings('wiki'), /^service wiki: .* volume wiki on node h2.*"shoal volume rm wiki"/);
+
+    // The machine of the volume has left, so nobody knows that it is the same machine when it joins again.
+    cluster.record('files', 'h3');
+    cluster.removeNode('h3');
+    await succeeds(cluster.api.delete('/swarm/volumes/files?force=true'));
+    cluster.report('h2', 'files');
+    assert.match(await warnings('files'), /volume files on node h2/);
+
+    cluster.report('h2', 'of-compose');
+    assert.deepEqual([await warnings('of-compose'), await warnings('data')], ['', '']);
   });
 
   it('remembers the copies that a forced removal leaves', async () => {

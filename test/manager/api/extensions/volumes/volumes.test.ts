@@ -233,6 +233,12 @@ describe('API: volumes', () => {
         '--empty on a node with a copy',
         () => cluster.report('h2', 'data'),
         ['data', 'h2', true],
+        /Leave out --empty.*`shoal volume rm --node h2 data`/,
+      ],
+      [
+        '--empty on the owner, which has the data',
+        () => {},
+        ['data', 'h1', true],
         /Leave out --empty.*docker volume rm data/,
       ],
       [
