@@ -1,21 +1,21 @@
 /**
- * The directories of this host that the cluster treats as volumes, and their staging directories. In: the leader's
- * requests. Out: a file with their names, paths and markers, which LocalVolumes shows beside the engine's volumes.
- * Nothing here deletes a directory that holds a user's data.
+ * The directories of this host that the cluster treats as volumes, their staging directories and old copies. In: the
+ * leader's requests. Out: a file with their names, paths and markers, which LocalVolumes shows beside the engine's
+ * volumes. Nothing here deletes a directory that holds a user's data.
  */
 import { readFileSync } from 'node:fs';
-import { mkdir, readFile, rmdir, stat } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rmdir, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import pLimit from 'p-limit';
-import type { Labels } from '../../proto/objects/objects.ts';
+import { type Labels, stackLabel } from '../../proto/objects/objects.ts';
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { flushDirectory, renameDurably } from '../../proto/runtime/durable-file.ts';
 import { messageOf, ShoalError } from '../../proto/runtime/errors.ts';
 import { writeJsonFile } from '../../proto/runtime/json-file.ts';
 import { runProgram } from '../../proto/runtime/run-program.ts';
 import { type Clock, type Log, withTimeout } from '../../proto/runtime/runtime.ts';
-import { hostPathLabel, isOfSystem, isWithin } from '../../proto/syntax/host-directory.ts';
-import { oldCopyName, stagingLabel } from '../../proto/volumes/copy-names.ts';
+import { directoryName, hostPathLabel, isOfSystem, isWithin } from '../../proto/syntax/host-directory.ts';
+import { oldCopyLabel, oldCopyName, stagingLabel, timeOfOldCopy } from '../../proto/volumes/copy-names.ts';
 import { pathState } from '../../proto/volumes/path-state.ts';
 import type { VolumeRequestOf } from '../../proto/volumes/requests.ts';
 import type { StagingNeeds } from '../../proto/volumes/transfer-requests.ts';
@@ -23,6 +23,7 @@ import type { ContainerMount, EngineHost, EngineVolume } from '../engine/engine-
 
 /** Long enough for a disk that has to spin up. */
 const answerTimeoutMs = 30_000;
+const watchIntervalMs = 10_000;
 
 interface Entry {
   /** As the tasks mount it. */
@@ -50,6 +51,9 @@ export class HostDirectories {
   readonly #file: string;
   readonly #writes = pLimit(1);
   #entries: ReadonlyMap<string, Entry>;
+  /** The names whose directories were missing at their last inspection. They may return, as a disk is mounted. */
+  readonly #missing = new Set<string>();
+  #onChange = () => {};
 
   constructor(options: HostDirectoriesOptions) {
     this.#options = options;
@@ -61,15 +65,42 @@ export class HostDirectories {
     return this.#entries.has(name);
   }
 
-  /** Without their directories, so that a file server that hangs does not hold up the node's reports. */
+  /** Leaves out the missing directories. It examines none, so a file server that hangs does not hold up reports. */
   list(): EngineVolume[] {
-    return [...this.#entries].map(([name, entry]) => volumeOf(name, entry));
+    return [...this.#entries].flatMap(([name, entry]) =>
+      this.#missing.has(name) ? [] : volumeOf(name, entry),
+    );
+  }
+
+  /** Calls `onChange` when a directory has vanished or returned, until the returned function is called. */
+  watch(onChange: () => void): () => void {
+    const { clock, log } = this.#options;
+    this.#onChange = onChange;
+    const pending = new Set<string>();
+    const checkAll = () => {
+      timer = clock.after(watchIntervalMs, checkAll);
+      for (const name of [...this.#entries.keys()].filter((one) => !pending.has(one))) {
+        pending.add(name);
+        void this.inspect(name)
+          .catch((error) => log.debug({ name, reason: messageOf(error) }, 'a directory can’t be examined'))
+          .finally(() => pending.delete(name));
+      }
+    };
+    let timer = clock.after(0, checkAll);
+    return () => timer.cancel();
   }
 
   async inspect(name: string): Promise<EngineVolume | undefined> {
     const entry = this.#entries.get(name);
     if (!entry) return undefined;
     const directory = await this.#resolve(entry.staging ? join(entry.staging.folder, '_data') : entry.path);
+    const hasChanged = !directory !== this.#missing.has(name);
+    if (hasChanged && !entry.staging && entry === this.#entries.get(name)) {
+      if (directory) this.#missing.delete(name);
+      else if (oldCopyLabel in entry.labels && !entry.marker) await this.remove(name);
+      else this.#missing.add(name);
+      this.#onChange();
+    }
     return { ...volumeOf(name, entry), ...(directory && { directory }) };
   }
 
@@ -85,6 +116,7 @@ export class HostDirectories {
       refuse(`${path} holds data. Leave out --empty to use that data, or move it away first`);
     if (!directory) refuse(`${path} is not a directory`);
     await this.#change(name, (entry) => (entry?.path === path ? entry : { path, labels }));
+    this.#missing.delete(name);
   }
 
   /** Resolves with false when the name is unknown. */
@@ -163,7 +195,9 @@ export class HostDirectories {
       await renameDurably(join(folder, '_data'), replaces);
     }
     await flushDirectory(dirname(replaces));
+    await this.#addOldCopies(replaces, name, labels);
     await this.#change(name, () => ({ path, labels, marker }));
+    this.#missing.delete(name);
   }
 
   async #delete(staged: string): Promise<void> {
@@ -178,6 +212,16 @@ export class HostDirectories {
     for (let timeMs = this.#options.clock.now(); await exists(directory); timeMs += 1_000) {
       const old = join(dirname(directory), oldCopyName(basename(directory), timeMs));
       if (!(await exists(old))) await renameDurably(directory, old);
+    }
+  }
+
+  /** They get names, so that the managers list and measure them. */
+  async #addOldCopies(directory: string, name: string, labels: Labels): Promise<void> {
+    for (const file of await readdir(dirname(directory))) {
+      const timeMs = timeOfOldCopy(file);
+      if (timeMs === undefined || file !== oldCopyName(basename(directory), timeMs)) continue;
+      const old = { path: join(dirname(directory), file), labels: { ...labels, [oldCopyLabel]: name } };
+      await this.#change(directoryName(labels[stackLabel] ?? 'host', old.path), (entry) => entry ?? old);
     }
   }
 

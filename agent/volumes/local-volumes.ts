@@ -42,8 +42,8 @@ export class LocalVolumes {
   list(): Promise<EngineVolume[]> {
     return this.#read(async () => {
       const all = await this.#engine.volumes.list();
-      if (!this.directories) return all;
-      return [...new Map([...all, ...this.directories.list()].map((one) => [one.name, one])).values()];
+      const { directories } = this;
+      return directories ? [...all.filter(({ name }) => !directories.has(name)), ...directories.list()] : all;
     });
   }
 

@@ -35,8 +35,12 @@ export class VolumeStream {
       if (event.kind === 'engine-back') inventory.reportAgain();
       else if (event.kind === 'volume' && event.action !== 'mount') inventory.onChange();
     });
+    let stopWatching: (() => void) | undefined;
     this.stream = new ReconnectingStream('Volumes/Watch', options, {
-      onOpen: ({ send }) => inventory.connect((copies) => send({ inventory: wireInventory(copies) })),
+      onOpen: ({ send }) => {
+        inventory.connect((copies) => send({ inventory: wireInventory(copies) }));
+        stopWatching = options.volumes.directories?.watch(() => inventory.onChange());
+      },
       onMessage: async ({ request, cancel = 0 }, connection) => {
         if (request) await this.#serve(request, connection);
         else
@@ -44,6 +48,7 @@ export class VolumeStream {
       },
       onClose: () => {
         inventory.connect(undefined);
+        stopWatching?.();
         const reason = new ShoalError('unavailable', 'the node’s connection to the leader ended');
         for (const abort of this.#running.values()) abort.abort(reason);
         this.#running.clear();

@@ -87,7 +87,13 @@ function stateOf(view: View, volume: Volume): Pick<ListedVolume, 'State' | 'Prob
   if (volume.Operation) return { State: 'busy' };
   if (node.Status.State === 'down') return failing('node-down', `it is on node ${owner}, which is down`);
   const damage = damageOf(view, volume);
-  if (damage === 'missing') return failing(damage, `node ${owner} no longer has it`);
+  if (damage === 'missing')
+    return failing(
+      damage,
+      volume.Path
+        ? `the directory ${volume.Path} is missing on node ${owner}`
+        : `node ${owner} no longer has it`,
+    );
   if (damage === 'replaced')
     return failing(
       damage,

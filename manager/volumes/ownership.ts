@@ -93,7 +93,7 @@ function keysForServices(view: View, services: readonly Service[]): string[] {
   return [...new Set(names)];
 }
 
-/** They include the pins, which follow a directory. */
+/** They include the pins, which the record of a directory replaces. */
 function keysForUsers(view: View, { Spec }: Volume): string[] {
   return keysForServices(
     view,
@@ -158,14 +158,7 @@ function showsFailure(view: View, { Spec, IsReserved, Operation, Outcome }: Volu
 function correct(view: View, volume: Volume): Change | undefined {
   const removal: Change = { op: 'remove', kind: 'volume', id: volume.ID };
   const update = (object: Volume): Change => ({ op: 'update', kind: 'volume', object });
-  if (isDeclined(view, volume.Spec.Name)) return removal;
-  const directory = directoryOfPin(view, volume.Spec.Name);
-  if (directory) {
-    // The pin outlives the mount, and tells a later deploy where the service had its data.
-    const { IsReserved, ...pin } = volume;
-    const { NodeID, Hostname } = directory;
-    return IsReserved || NodeID !== pin.NodeID ? update({ ...pin, NodeID, Hostname }) : undefined;
-  }
+  if (isDeclined(view, volume.Spec.Name) || directoryOfPin(view, volume.Spec.Name)) return removal;
   if (volume.IsReserved) {
     const { IsReserved: _, ...confirmed } = volume;
     return { used: update(confirmed), unused: removal, open: undefined }[reservationState(view, volume)];

@@ -115,7 +115,7 @@ export interface OtherCopy extends VolumeSize {
   readonly Status: 'outdated' | 'unknown' | 'old' | 'removed' | 'in-use' | 'unused';
   /** The volume's current data is lost or on a node that is down, so the user may need this copy. */
   readonly IsLastResort: boolean;
-  /** When an old copy expires, RFC 3339. */
+  /** When an old copy expires, RFC 3339. The old copy of a directory stays until the user deletes it. */
   readonly KeptUntil?: string;
 }
 

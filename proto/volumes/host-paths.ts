@@ -61,4 +61,6 @@ export interface NodeReport extends HostReport {
   readonly NodeID: string;
   /** As the node last reported them. */
   readonly Volumes: readonly VolumeCopy[];
+  /** The asked volumes that a user has removed while a node could keep a copy. Managers of 0.3.0 leave it out. */
+  readonly Removed?: readonly string[];
 }

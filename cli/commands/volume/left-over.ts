@@ -1,6 +1,7 @@
 /** The part of `shoal volume ls` about data that no service uses, with the command that removes each. Pure. */
 import type { ListedVolume, OtherCopy, VolumeSize } from '../../../proto/api/volumes.ts';
 import { projectOf } from '../../../proto/compose/project/other-volumes.ts';
+import { quoted } from '../../../proto/compose/project-mounts/survey.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { type Column, renderList } from '../../output/output.ts';
 import { naturalOrder } from '../../output/value-text.ts';
@@ -43,16 +44,18 @@ export function leftOverTable(volumes: readonly ListedVolume[], copies: readonly
   return rows.length === 0 ? '' : renderList(rows, columns, ({ Name }) => Name, {});
 }
 
-function descriptionOf({ Status, KeptUntil = '' }: OtherCopy): string {
-  if (Status === 'old') return `old copy, kept until ${KeptUntil.slice(0, 10)}`;
+function descriptionOf({ Status, KeptUntil }: OtherCopy): string {
+  if (Status === 'old')
+    return KeptUntil ? `old copy, kept until ${KeptUntil.slice(0, 10)}` : 'old copy of a directory';
   if (Status === 'removed') return 'copy of a removed volume';
   return Status === 'unused' ? 'mounted by no service' : `${Status} copy`;
 }
 
 function removalOf({ Name, Node, IsNodeDown, IsLastResort, ...copy }: OtherCopy): string {
   if (IsNodeDown) return `(node ${Node} is down)`;
-  return IsLastResort
-    ? '(keep it: the current data is not available)'
+  if (IsLastResort) return '(keep it: the current data is not available)';
+  return copy.Path && copy.Status === 'old'
+    ? `rm -rf ${quoted(copy.Path)} # on node ${Node}`
     : `shoal volume rm --node ${Node} ${Name}${byHand(copy)}`;
 }
 

@@ -13,11 +13,13 @@ import {
   volumeMountsOf,
 } from '../../../proto/options/volume-mounts.ts';
 import { isDirectoryName, isWithin, projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
+import { timeOfOldCopy } from '../../../proto/volumes/copy-names.ts';
+import type { Change } from '../change.ts';
 import { featureVersionOf } from '../feature-version.ts';
 import type { View } from '../view.ts';
 import { claimsOfSlot, directoryOf, mayBeRecorded, volumeNamed } from './claims.ts';
-import { ownerName } from './copies.ts';
-import { boundUsersOf, namesPlacedWith, usersOf } from './users.ts';
+import { damageOf, ownerName } from './copies.ts';
+import { boundUsersOf, liveTasksOf, namesPlacedWith, usersOf } from './users.ts';
 
 /** The position of the constraint with which `compose up` has tied a service to a node; -1 without one. */
 function pinIndex({ Labels, TaskTemplate }: ServiceSpec): number {
@@ -70,6 +72,20 @@ export function directoryOfPin(view: View, name: string): Volume | undefined {
   )[0];
 }
 
+/** A container keeps a directory that was deleted, so it has to be replaced when the user provides another one. */
+export function evictionsFromMissing(view: View, name: string): Change[] {
+  const volume = volumeNamed(view, name);
+  if (!volume?.Path || damageOf(view, volume) !== 'missing') return [];
+  const Eviction = { Reason: `the directory ${volume.Path} was missing`, isForVolume: true as const };
+  return liveTasksOf(view, volume)
+    .filter(({ Private }) => !Private.Eviction)
+    .map((task) => ({
+      op: 'update',
+      kind: 'task',
+      object: { ...task, Private: { ...task.Private, Eviction } },
+    }));
+}
+
 function pathsOf({ TaskTemplate }: ServiceSpec): string[] {
   return (TaskTemplate.ContainerSpec.Mounts ?? []).flatMap((mount) => hostPathOf(mount) ?? []);
 }
@@ -104,7 +120,11 @@ function hasDirectories(view: View, nodeId: NodeId, stack: string): boolean {
   return (
     records.some(({ Path, Spec }) => Path || isUnusedPin(Spec.Name)) ||
     (view.get('node', nodeId)?.Volumes ?? []).some(
-      ({ Name, Stack }) => Stack === stack && isDirectoryName(Name) && !volumeNamed(view, Name),
+      ({ Name, Stack, Path = '' }) =>
+        Stack === stack &&
+        isDirectoryName(Name) &&
+        !volumeNamed(view, Name) &&
+        timeOfOldCopy(Path) === undefined,
     )
   );
 }

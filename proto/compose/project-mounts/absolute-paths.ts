@@ -1,6 +1,7 @@
 /** Decides on which nodes a service can use an absolute bind mount, and whether the directory is created. */
 import { optionLabel } from '../../options/service-options.ts';
 import { directoryName } from '../../syntax/host-directory.ts';
+import { isInPlace } from '../project/other-volumes.ts';
 import { runsAnywhere } from './project.ts';
 import { isOutside, normalized, type Source } from './sources.ts';
 import {
@@ -11,6 +12,7 @@ import {
   deployedMounts,
   deployedNode,
   deployedSpec,
+  directoriesOfService,
   type Host,
   hasData,
   hostNames,
@@ -168,10 +170,12 @@ function findHosts(search: Search): Found {
 
 /** The id of the node on which the services have used the path, or another one of their host. */
 function earlierNode(search: Search): string | undefined {
-  const { survey, services, isDeployed } = search;
+  const { survey, services, isDeployed, isWritten } = search;
   const pinned = services.map((key) => slotPinsOf(survey, key)[0]?.NodeID);
   const deployed = services.map((key) => (isDeployed ? deployedNode(survey, key) : undefined));
-  return [directoryRecord(search)?.NodeID, ...pinned, ...deployed].find(Boolean);
+  const down = isWritten ? services.filter((key) => !deployedSpec(survey, key)) : [];
+  const beside = down.map((key) => directoriesOfService(survey, key)[0]?.NodeID);
+  return [directoryRecord(search)?.NodeID, ...pinned, ...deployed, ...beside].find(Boolean);
 }
 
 /** Refuses to create the directory while the data that belongs into it seems to be elsewhere. */
@@ -196,9 +200,15 @@ function requireNoOtherData(search: Search, host: Host | undefined): void {
     refuse(
       `does not exist, and the deployed service has its data in ${former.Source}. Copy that data to this path on ${node}, ${empty}`,
     );
-  const hadData = (key: string) => directoryRecord(search) || slotPinsOf(survey, key).length > 0;
+  const hadData = (key: string) =>
+    directoryRecord(search) || [...slotPinsOf(survey, key), ...directoriesOfService(survey, key)].length > 0;
   if (host && services.some((key) => hadData(key) && !deployedSpec(survey, key)))
     refuse(
       `is missing on ${node}, where ${services.join(', ')} had data before. Bring the data to this path, ${empty}`,
+    );
+  const stray = survey.known?.find((one) => one.isStray && one.isRecorded && isInPlace(one));
+  if (stray && survey.deployed.length === 0)
+    refuse(
+      `does not exist, and the project no longer mounts its directory ${recordOf(survey, stray.name)?.Path} on node ${stray.node}. Bring the data to this path on ${node}, ${empty}`,
     );
 }

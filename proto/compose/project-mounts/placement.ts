@@ -1,15 +1,16 @@
 /** Decides which services are tied to which node, so that all of them find the data that they share. */
 
 import { hasCapability } from '../../options/agent-capabilities.ts';
-import { directoryName, isDirectoryName } from '../../syntax/host-directory.ts';
+import { isDirectoryName } from '../../syntax/host-directory.ts';
 import { anonymousVolumePrefix, hashOf } from '../project/project.ts';
 import { replicasOf, runsAnywhere } from './project.ts';
-import { nameFor, type Use, usesOf } from './sources.ts';
+import { type Use, usesOf } from './sources.ts';
 import {
   allowedHosts,
   deployedMountsOf,
   deployedNode,
   deployedSpec,
+  directoriesOf,
   type Host,
   hostNames,
   hostsWithVolume,
@@ -83,8 +84,10 @@ export function requireKnownVolume(survey: Survey, name: string, uses: readonly 
   if (uses.every(({ service }) => runsAnywhere(serviceOf(survey, service)))) return;
   if (recordOf(survey, name) || isMounted(survey, name) || hostsWithVolume(survey, name).length > 0) return;
   const silent = survey.hosts.filter(
-    ({ node }) =>
-      node.Status.State === 'down' || !hasCapability(node.Description.Engine.Labels ?? {}, 'volumes'),
+    ({ node, report }) =>
+      // A copy that a node has of a removed volume is not used again.
+      (node.Status.State === 'down' && !report.Removed?.includes(name)) ||
+      !hasCapability(node.Description.Engine.Labels ?? {}, 'volumes'),
   );
   if (silent.length > 0)
     refuse(
@@ -186,14 +189,9 @@ export function pinOf(survey: Survey, group: Group): Pin | undefined {
     refuse(
       `the Docker Engine of node ${host.name} is too old to create directories for tasks. Run \`mkdir -p ${missing.join(' ')}\` there`,
     );
-  // Pins follow the record of a directory.
+  // The record of a directory replaces the pins.
   const isRecorded = ties.some(({ what }) =>
-    survey.records.some(
-      ({ Name, NodeID }) =>
-        NodeID === host.id &&
-        (Name === directoryName(survey.stackName, what) ||
-          Name.startsWith(`${nameFor(survey.stackName, what)}.at-`)),
-    ),
+    directoriesOf(survey, what).some(({ NodeID }) => NodeID === host.id),
   );
   const stale = isRecorded ? [] : slots.filter(({ NodeID }) => NodeID !== host.id);
   const commands = stale.map(({ Name }) => `shoal volume assign ${Name} ${host.name}`);

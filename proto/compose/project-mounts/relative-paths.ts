@@ -13,6 +13,8 @@ import {
   deployedMountsOf,
   deployedNode,
   deployedSpec,
+  directoriesOf,
+  directoriesOfService,
   type Host,
   hasData,
   hostsWithVolume,
@@ -309,7 +311,7 @@ function formerNode(survey: Survey, source: Source, found: readonly Place[]): st
     ...source.uses
       .filter((use) => deployedMounts(survey, [use]).some(({ Source }) => Source?.startsWith(inPlace)))
       .flatMap(({ service }) => deployedNode(survey, service) ?? []),
-    ...survey.records.filter(({ Name }) => Name.startsWith(inPlace)).map(({ NodeID }) => NodeID),
+    ...directoriesOf(survey, source.relative).map(({ NodeID }) => NodeID),
   ];
   if (ids.length === 0 || found.some(({ host }) => ids.includes(host.id))) return undefined;
   const host = survey.hosts.find(({ id }) => ids.includes(id));
@@ -350,6 +352,16 @@ function requireNoHiddenData(survey: Survey, source: Source, places: readonly Pl
   const silent = [...new Set(places.filter(({ state }) => !state).map(({ host }) => host))];
   if (silent.length > 0)
     refuse(`may hold data on a node: ${problemsOf(silent)}. Try again when all nodes can be asked, ${ways}`);
+  const [record] = directoriesOf(survey, source.relative);
+  if (record) {
+    const isRemoved = record.State === 'node-removed';
+    const [state, node] = isRemoved
+      ? ['which has left the cluster', 'NODE']
+      : ['and is missing there', record.Node];
+    refuse(
+      `was ${record.Path} on node ${record.Node}, ${state}. Bring it back, restore a backup with \`shoal volume restore ${record.Name} --node ${node} --force\`, or start without data with \`shoal volume assign ${record.Name} ${node} --empty\``,
+    );
+  }
   const [earlier] = earlierPlaces(survey, source);
   if (earlier)
     refuse(
@@ -358,7 +370,9 @@ function requireNoHiddenData(survey: Survey, source: Source, places: readonly Pl
   const isLost =
     deployed.some(({ Source }) => Source?.startsWith(inPlace)) ||
     servicesOf(source.uses).some((key) =>
-      slotPinsOf(survey, key).some(({ State }) => State === 'node-removed'),
+      [...slotPinsOf(survey, key), ...directoriesOfService(survey, key)].some(
+        ({ State }) => State === 'node-removed',
+      ),
     );
   if (isLost) refuse(`may hold data on a node that has left the cluster. Let that machine join, ${ways}`);
   if (source.uses.every(({ service }) => deployedSpec(survey, service))) return;

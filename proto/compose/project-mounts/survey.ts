@@ -4,6 +4,7 @@ import type { ClusterNode, Mount, ServiceSpec } from '../../objects/objects.ts';
 import { matchesConstraints, parseConstraints } from '../../options/placement-constraint.ts';
 import { slotPinName } from '../../options/volume-mounts.ts';
 import { ShoalError } from '../../runtime/errors.ts';
+import { directoryName } from '../../syntax/host-directory.ts';
 import type { NodeReport, PathState } from '../../volumes/host-paths.ts';
 import type { KnownVolume } from '../project/other-volumes.ts';
 import type { Project, ProjectService } from '../project/project.ts';
@@ -44,6 +45,7 @@ export interface VolumeRecord {
   readonly NodeID: string;
   readonly Node: string;
   readonly State: string;
+  readonly Path?: string;
   readonly Generation?: number;
   readonly Users: readonly { readonly Service: string }[];
 }
@@ -185,6 +187,25 @@ export function slotPinsOf({ records, stackName }: Survey, key: string): VolumeR
     const slot = Number(Name.slice(Name.lastIndexOf('.') + 1));
     return Name === slotPinName(serviceName(stackName, key), slot) && State !== 'reserved';
   });
+}
+
+/** The records of the directories that were used in place for a relative or an absolute path. */
+export function directoriesOf({ records, stackName }: Survey, path: string): VolumeRecord[] {
+  return records.filter(({ Name }) =>
+    path.startsWith('/')
+      ? Name === directoryName(stackName, path)
+      : Name.startsWith(`${nameFor(stackName, path)}.at-`),
+  );
+}
+
+/** The records of the directories that a service mounts. They replace its pins. */
+export function directoriesOfService(survey: Survey, key: string): VolumeRecord[] {
+  return survey.sources
+    .filter(
+      ({ uses, relative }) =>
+        servicesOf(uses).includes(key) && !recordOf(survey, nameFor(survey.stackName, relative)),
+    )
+    .flatMap(({ form, relative, path }) => directoriesOf(survey, form === 'relative' ? relative : path));
 }
 
 /** The record of a volume, unless it was only made for a task that has not started. */

@@ -54,6 +54,7 @@ export function knownVolumes(
   copies: readonly (Listed & { readonly Status: string })[],
 ): KnownVolume[] {
   const isWanted = (name: string) =>
+    volumes.includes(name) ||
     volumes.includes(name.replace(/\.(file|at-\w{8})$/, '')) ||
     services.some((service) => isAnonymousVolumeOf(stackName, service, name));
   const known = ({ Name, Stack, Node }: Listed, isRecorded: boolean, isMounted: boolean) => {

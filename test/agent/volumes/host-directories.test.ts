@@ -9,7 +9,7 @@ import { LocalVolumes } from '../../../agent/volumes/local-volumes.ts';
 import { activate, retire } from '../../../agent/volumes/transfer/data-swap.ts';
 import { asId, type VolumeId } from '../../../proto/objects/ids.ts';
 import { silentLog } from '../../../proto/runtime/runtime.ts';
-import { stagingLabel } from '../../../proto/volumes/copy-names.ts';
+import { stagingLabel, withoutOldCopySuffix } from '../../../proto/volumes/copy-names.ts';
 import { TestRepository } from '../../proto/backup/test-repository.ts';
 import { realClock } from '../wait.ts';
 import { DirectoryEngine, runningContainer } from './transfer/directory-engine.ts';
@@ -96,11 +96,42 @@ describe('directories of the host as volumes', () => {
       await activate(daemon(), name, 'staging', marker);
       assert.deepEqual(files(), replaced);
       assert.deepEqual(
-        (await daemon().volumes.list()).map((one) => [one.name, one.marker]),
-        [[name, marker]],
+        (await daemon().volumes.list())
+          .map((one) => [one.name === name, withoutOldCopySuffix(one.hostPath!), one.marker])
+          .sort(),
+        [
+          [false, path, undefined],
+          [true, path, marker],
+        ],
       );
     }
-    assert.equal(crashes, 5);
+    assert.equal(crashes, 6);
+  });
+
+  it('reports no directory while it is missing, and forgets an old copy that the user has deleted', async () => {
+    await add();
+    await stage();
+    const node = daemon();
+    const { volumes, directories, clock } = node;
+    await activate(node, name, 'staging', marker);
+    // The engine's volume of that name only leads to the directory.
+    await volumes.create(name, {});
+    const paths = async (of = volumes) => (await of.list()).map(({ hostPath }) => hostPath).sort();
+    const [, old] = await paths();
+    mock.method(clock, 'after', (_: number, action: () => void) => realClock().after(10, action));
+    let stop = () => {};
+    const afterChange = async (change: () => void) => {
+      await new Promise<void>((resolve) => {
+        stop = directories.watch(resolve);
+        change();
+      });
+      stop();
+      return paths();
+    };
+    assert.deepEqual(await afterChange(() => fs.renameSync(path, `${path}2`)), [old]);
+    assert.deepEqual(await afterChange(() => fs.renameSync(`${path}2`, path)), [path, old]);
+    assert.deepEqual(await afterChange(() => fs.rmSync(old!, { recursive: true })), [path]);
+    assert.deepEqual([(await volumes.list())[0]?.marker, await paths(daemon().volumes)], [marker, [path]]);
   });
 
   it('changes nothing while a container runs on it, or when the staged data was deleted', async () => {

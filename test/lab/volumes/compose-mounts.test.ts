@@ -5,10 +5,9 @@ import { execFile } from 'node:child_process';
 import fs from 'node:fs';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import type { MovePlan } from '../../../proto/api/volumes.ts';
 import { composeProgram as compose } from '../../cli/compose/plugin.ts';
 import { shoalCompose } from '../../cli/compose/project-folder.ts';
-import { clientOf, formCluster, nodesSeenBy } from '../cluster.ts';
+import { formCluster, nodesSeenBy } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, repositoryRoot, waitFor } from '../lab.ts';
 import { idle, nodeNamed, runInContainer, waitForRunning } from '../requests.ts';
 
@@ -264,13 +263,34 @@ describe('lab: mounts of Compose projects', () => {
       'two\ntwo\n',
     );
 
+    const removals = async () => (await shoal('volume', 'ls')).match(/rm -rf .* # on node h2/g) ?? [];
+    assert.equal((await removals()).length, 2);
+    await h2.exec('sh', '-c', [...(await removals()), `rm -r ${data}`].join('\n'));
+    const untilMissing = () =>
+      waitFor('the missing directory', 30_000, async () =>
+        (await shoal('volume', 'ls')).includes(`${data} is missing on node h2`),
+      );
+    await untilMissing();
+    await waitFor('no old copies', 30_000, async () => (await removals()).length === 0);
+    // The task still has the deleted directory.
+    await shoal('volume', 'assign', relative, 'h2', '--empty');
+    await waitFor('a task on the new directory', 30_000, () => inTasks('kept_app', 'touch /data/new'));
+    await h2.exec('rm', '-r', data);
+    await untilMissing();
+    const [snapshot = ''] = (await shoal('volume', 'snapshots', '-q', relative)).split('\n');
+    assert.match(await refusal(directory), new RegExp(`is missing there.*volume restore ${relative}`));
+    await shoal('volume', 'restore', relative, snapshot, '--force', '--with', absolute);
+    assert.deepEqual(await read(), ['h2 one\none']);
+
     await shoal('volume', 'move', relative, 'h1', '--with', absolute);
     assert.deepEqual(await read(), ['h1 one\none']);
     await inTask('kept_app', 'echo three | tee /data/file /state/file');
     assert.match(await up(directory), /app: stays on node h1/);
     assert.match((await shoalIn(directory, 'down', '--volumes', '--yes')).stderr, /The directory .* is kept/);
-    const { Stays } = await clientOf(h1).post<MovePlan>('/swarm/volumes/slot:kept_app.1/move/plan', {});
-    assert.match(Stays?.Reason ?? '', /may need it again beside directories/);
+    assert.deepEqual(
+      (await shoal('volume', 'ls', '-q', '--filter', 'stack=kept')).trim().split('\n'),
+      [relative, absolute].sort(),
+    );
     await up(directory);
     assert.deepEqual(await read(), ['h1 three\nthree']);
 
@@ -309,5 +329,15 @@ describe('lab: mounts of Compose projects', () => {
     );
     const other = project(`${own}/other`, { app: service(['./data:/data']) });
     assert.match(await refusal(other), /\.\/data may hold data on a node: node h2 is down/);
+
+    const app = service(['db:/db'], { stop_grace_period: '0s' });
+    const fresh = project(`${own}/fresh`, { app }, {}, { db: {} });
+    assert.match(await refusal(fresh), /may exist on a node: node h2 is down/);
+    await h1.shoal('volume', 'assign', 'fresh_db', 'h1', '--empty');
+    await up(fresh);
+    await inTask('fresh_app', 'touch /db/removed');
+    assert.equal((await shoalIn(fresh, 'down', '--volumes', '--yes')).status, 0);
+    await up(fresh);
+    assert.deepEqual(await inTasks('fresh_app', 'ls /db; echo end'), ['h1 end']);
   });
 });

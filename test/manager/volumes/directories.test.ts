@@ -3,16 +3,23 @@
 import assert from 'node:assert/strict';
 import type { ManagedCluster } from '../../../manager/api/api-host.ts';
 import { backupServiceOf } from '../../../manager/model/volumes/backup-policy.ts';
-import { reasonToStay, refusalOfNewDirectories } from '../../../manager/model/volumes/directories.ts';
+import {
+  evictionsFromMissing,
+  reasonToStay,
+  refusalOfNewDirectories,
+} from '../../../manager/model/volumes/directories.ts';
 import { unsavedData } from '../../../manager/model/volumes/mount-warnings.ts';
 import { volumesMovedWith } from '../../../manager/model/volumes/operations.ts';
 import type { NodeId } from '../../../proto/objects/ids.ts';
 import { type Mount, stackLabel } from '../../../proto/objects/objects.ts';
 import { capabilitiesLabel } from '../../../proto/options/agent-capabilities.ts';
 import { directoryName, hostPathLabel, projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
+import type { NodeReport } from '../../../proto/volumes/host-paths.ts';
+import { waitFor } from '../../agent/wait.ts';
 import { runProgram } from '../../cli/clusters/daemon.ts';
 import { labelsOf, succeeds, TwoStacks } from '../api/access/two-stacks.ts';
 import { mountingSpec, TestVolumes, volumeMount } from '../api/extensions/volumes/test-volumes.ts';
+import { TestApi } from '../api/host.ts';
 import { TransferCluster } from './operations/transfer-cluster.ts';
 import { mount, VolumeWorld } from './volume-world.ts';
 
@@ -54,7 +61,21 @@ describe('directories that are used in place', () => {
       assert.deepEqual(world.running('app'), [task]);
     });
 
-  it('lets the service, its pin and its companions follow the directory, whichever node their specs name', () => {
+  it('replaces the pin of a service with the record of its directory, and keeps the pin of a single file', () => {
+    const world = worldWith([bind(Path)], sticky, 2);
+    world.add('cron', [bind('/srv/app.db')], { Labels: { ...ofProject, ...sticky }, TaskTemplate: on('n1') });
+    const names = () =>
+      world.store
+        .list('volume')
+        .map(({ Spec }) => Spec.Name)
+        .sort();
+    found(world.run());
+    assert.deepEqual(names(), ['slot:app.1', 'slot:cron.1']);
+    world.setFeatureVersion(3).run().force('app').run();
+    assert.deepEqual([names(), world.nodes('app')], [[name, 'slot:cron.1'], ['n1']]);
+  });
+
+  it('lets the service and its companions follow the directory, whichever node their specs name', () => {
     const world = worldWith([bind(Path), mount('shop_jobs')], {});
     world.add('worker', [mount('shop_jobs')], { Labels: ofProject, TaskTemplate: on('n1') });
     world.add('cron', [bind(Path)], { Labels: { ...ofProject, ...sticky }, TaskTemplate: on('n1') }).run();
@@ -63,7 +84,6 @@ describe('directories that are used in place', () => {
       ['app', 'worker', 'cron'].flatMap((one) => world.nodes(one)),
       ['n2', 'n2', 'n2'],
     );
-    assert.equal(world.volume('slot:cron.1')?.NodeID, 'n2');
     const ids = () => world.running('app').map(({ ID }) => ID);
     const before = ids();
     // A deploy, and its rollback.
@@ -155,6 +175,56 @@ describe('directories that are used in place', () => {
       world.setNode('n1', { Description: { Engine: { Labels: { [capabilitiesLabel]: 'volumes' } } } });
       assert.match(unsaved(world).join(), /on node n1, which runs a stock engine or a shoald before 0.4.0/);
     });
+  });
+
+  describe('in the API', () => {
+    let cluster: TestVolumes;
+    beforeEach(async () => {
+      cluster = new TestVolumes(await TestApi.start());
+    });
+    afterEach(() => cluster.api.close());
+
+    it('names the shell command for the old copy of a directory, unless the directory is missing', async () => {
+      cluster.record(name, 'h1', 'shop');
+      cluster.changeVolume(name, { Path: '/my shop/data' });
+      cluster.report('h1', 'shop_old.at-00000001', { Path: '/my shop/data.old-20260131-093000' });
+      const list = async () =>
+        (await runProgram('shoal', ['-H', `unix://${cluster.api.socketPath}`, 'volume', 'ls'])).stderr;
+      assert.match(
+        await list(),
+        /old copy of a directory +rm -rf '\/my shop\/data.old-20260131-093000' # on node h1/,
+      );
+      cluster.report('h1', name, 'none');
+      assert.match(
+        await list(),
+        /directory \/my shop\/data is missing on node h1.*of a directory +\(keep it/s,
+      );
+    });
+
+    it('tells a deploy of a volume that was removed while another node was down', async () => {
+      const asked = { Project: 'shop', Paths: [], Volumes: ['shop_db', 'shop_new'] };
+      cluster.record('shop_db', 'h1', 'shop');
+      cluster.markDown('h2');
+      const removal = cluster.api.delete('/swarm/volumes/shop_db');
+      await waitFor(() => cluster.volume('shop_db').Operation !== undefined, 10_000);
+      cluster.host.apply([{ op: 'remove', kind: 'volume', id: cluster.volume('shop_db').ID }]);
+      await succeeds(removal);
+      const reports: NodeReport[] = (await succeeds(cluster.api.post('/swarm/volumes/host-paths', asked)))
+        .json;
+      assert.deepEqual(reports.find(({ Problem }) => Problem === 'is down')?.Removed, ['shop_db']);
+    });
+  });
+
+  it('replaces the tasks that still have a missing directory when it is assigned again', () => {
+    const world = found(worldWith([bind(Path)]));
+    const evictions = () => evictionsFromMissing(world.store, name);
+    const [before] = world.running('app');
+    assert.deepEqual(evictions(), []);
+    world.has('n1').run();
+    assert.equal(world.running('app')[0]?.ID, before!.ID);
+    world.apply(evictions());
+    assert.match(world.run().wait('app'), /is missing on node n1/);
+    assert.deepEqual(found(world).nodes('app'), ['n1']);
   });
 
   it('drains a node without the pin of a removed project, and moves that pin only by force', async () => {

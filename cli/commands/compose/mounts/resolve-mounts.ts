@@ -25,6 +25,7 @@ import {
 import type { Host, LocalPath, Survey } from '../../../../proto/compose/project-mounts/survey.ts';
 import { stackLabel } from '../../../../proto/objects/objects.ts';
 import { isShoalError, ShoalError } from '../../../../proto/runtime/errors.ts';
+import { directoryName } from '../../../../proto/syntax/host-directory.ts';
 import type { HostPathsRequest, NodeReport } from '../../../../proto/volumes/host-paths.ts';
 import type { Context } from '../../../client/command-context.ts';
 import { fetchServices } from '../../service/service.ts';
@@ -44,12 +45,14 @@ export async function resolveMounts(
     local.set(source.path, await localPath(source.path, source.form === 'relative' || !isOutside(source)));
   const origin = await originOf(directory);
   const own: Survey = { stackName, project, sources, local, origin, hosts: [], records: [], deployed: [] };
+  const all = [...sources, ...sourcesOf(whole, { directory })];
   const names: ProjectNames = {
     stackName,
     services: Object.keys({ ...whole.services, ...project.services }),
     volumes: [
       ...wantedVolumes(own),
-      ...wantedVolumes({ ...own, project: whole, sources: sourcesOf(whole, { directory }) }),
+      ...wantedVolumes({ ...own, project: whole, sources: all }),
+      ...all.map(({ path }) => directoryName(stackName, path)),
     ],
   };
   const survey = await withCluster(context, own, names).catch((error: unknown) => {

@@ -150,7 +150,10 @@ async function remove(
   return { Warnings: [...Warnings, ...old] };
 }
 
-/** Remembers the removal if a copy may stay. After the first generation, a machine that has left may have one too. */
+/**
+ * Remembers the removal if a copy may stay. After the first generation, a machine that has left may have one too.
+ * `compose up` suspects a copy on each node that is down, unless it learns of the removal.
+ */
 function removalMemo(
   host: ApiHost,
   view: View,
@@ -160,7 +163,8 @@ function removalMemo(
 ): Change[] {
   const { ID: VolumeID, Spec, NodeID, Generation } = volume;
   const keepers = holders.filter(({ ID }) => keepsData || ID !== NodeID);
-  const mayStay = keepsData || keepers.length > 0 || Generation > 1;
+  const isNodeDown = view.list('node').some(({ Status }) => Status.State === 'down');
+  const mayStay = keepsData || keepers.length > 0 || Generation > 1 || isNodeDown;
   if (!mayStay || !hasData(volume) || volume.Path || !canStore(view, 'removedVolume')) return [];
   const removed = newRemovedVolume(idMaker(host)(), Spec.Name, Spec.Labels[stackLabel], keepers);
   return [{ op: 'create', kind: 'removedVolume', object: { ...removed, VolumeID } }];

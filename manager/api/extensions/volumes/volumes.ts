@@ -9,6 +9,7 @@ import { nodeName } from '../../../../proto/objects/node.ts';
 import { ShoalError } from '../../../../proto/runtime/errors.ts';
 import { inspectedVolume, listedVolumes } from '../../../model/volume-descriptions.ts';
 import { volumeNamed } from '../../../model/volumes/claims.ts';
+import { evictionsFromMissing } from '../../../model/volumes/directories.ts';
 import { refusalOfDirectories, refusalOfHost } from '../../../model/volumes/operations.ts';
 import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import {
@@ -105,7 +106,10 @@ function assignRoutes(host: ApiHost): Router {
       newId: idMaker(host)(),
       now: host.clock.now(),
     };
-    const changes = assignmentChanges(store, assignment);
+    const changes = [
+      ...assignmentChanges(store, assignment),
+      ...evictionsFromMissing(store, assignment.name),
+    ];
     await requireDirectory(cluster, assignment);
     const answer = assignmentResponse(visibleStore(cluster, request), assignment, changes);
     if (changes.length > 0) await commit(cluster, changes);

@@ -23,6 +23,10 @@ interface Situation {
   /** The node with Engine 20.10. */
   readonly old?: string;
   readonly records?: Record<string, string>;
+  /** The volumes that a user has removed. */
+  readonly removed?: string[];
+  /** The records of the stack that no mount leads to. */
+  readonly strays?: string[];
   /** The mounts of the deployed service `app`, and the node that it is tied to. */
   readonly deployed?: readonly [Partial<Mount>, string?];
 }
@@ -83,7 +87,14 @@ function decide(services: Parameters<typeof projectOf>[0], situation: Situation 
       id: name,
       name,
       node,
-      report: { NodeID: name, Volumes, VolumePaths: {}, Containers: [], ...answer },
+      report: {
+        NodeID: name,
+        Volumes,
+        Removed: situation.removed ?? [],
+        VolumePaths: {},
+        Containers: [],
+        ...answer,
+      },
     };
   });
   const recordOf = ([Name, Node]: [string, string]): VolumeRecord => {
@@ -103,6 +114,9 @@ function decide(services: Parameters<typeof projectOf>[0], situation: Situation 
     local: new Map(sources.map(({ path }) => [path, local[path] ?? { Kind: 'missing' }])),
     hosts,
     records: Object.entries(records).map(recordOf),
+    known: (situation.strays ?? []).map((name) => {
+      return { name, stack: 'shop', node: records[name]!, isRecorded: true, isMounted: false, isStray: true };
+    }),
     deployed: deployed ? [specOf(deployed) as ServiceSpec] : [],
   });
   const { app = {} } = resolved.project.services;
@@ -343,6 +357,12 @@ describe('mounts of a Compose project: named volumes', () => {
     }
   });
 
+  it('creates a removed volume again while a node is down, unless a stock engine may still have it', () => {
+    const removed = ['shop_db'];
+    assert.equal(decide({ app }, { removed, down: 'h2' }).refusal, '');
+    assert.match(decide({ app }, { removed, stock: 'h2' }).refusal, /may exist on a node/);
+  });
+
   it('refuses to start replicas on a new volume after their node was removed', () => {
     const { refusal } = decide({ app: [app, { replicas: 2 }] }, { records: { 'slot:shop_app.1': 'gone' } });
     assert.match(refusal, /had its data on node gone/);
@@ -361,6 +381,32 @@ describe('mounts of a Compose project: a directory with a record', () => {
       const { node, refusal } = decide({ app: '/srv/data:/data' }, { ...moved, ...deployed });
       assert.deepEqual([node, refusal], ['h2', '']);
     }
+  });
+
+  it('names the restore of a relative path that is missing on its node, or whose node was removed', () => {
+    const inPlace = 'shop_data-d888200a.at-0badcafe';
+    const refusal = (node: string) =>
+      decide({ app: './data:/data' }, { records: { [inPlace]: node } }).refusal;
+    assert.match(
+      refusal('h2'),
+      /is missing there.*restore \S+0badcafe --node h2 --force.*0badcafe h2 --empty/,
+    );
+    assert.match(refusal('gone'), /has left the cluster.*restore \S+0badcafe --node NODE --force/);
+  });
+
+  it('looks for a service’s single file on the node of its directory', () => {
+    const app = '/srv/data:/data /srv/app.db:/app.db';
+    const both = { '/srv/data': 'directory', '/srv/app.db': 'file' } as const;
+    const records = { [name]: 'h2' };
+    assert.equal(decide({ app }, { records, paths: { h1: both, h2: both } }).node, 'h2');
+    assert.match(decide({ app }, { records, paths: moved.paths }).refusal, /app.db is missing on node h2/);
+  });
+
+  it('does not create a path while the project is down and has a directory that it no longer mounts', () => {
+    const situation = { records: { [name]: 'h2' }, strays: [name] };
+    const app = '/srv/next:/data';
+    assert.match(decide({ app }, situation).refusal, /no longer mounts.* on node h2.*`mkdir -p \/srv\/next`/);
+    assert.equal(decide({ app }, { ...situation, paths: { h2: { '/srv/next': 'empty' } } }).node, 'h2');
   });
 
   it('names the commands when a constraint asks for another node', () => {

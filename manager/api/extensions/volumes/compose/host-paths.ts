@@ -21,11 +21,13 @@ export function hostPathRoutes(host: ApiHost): Router {
     const asked = readRequest(jsonBody(request));
     const cluster = await managedCluster(host, request);
     const { caller } = scopeOf(request);
-    const nodes = visibleStore(cluster, request).list('node');
-    const reports = nodes.map(
+    const view = visibleStore(cluster, request);
+    const Removed = asked.Volumes.filter((name) => view.find('removedVolume', 'name', name).length > 0);
+    const reports = view.list('node').map(
       async (node): Promise<NodeReport> => ({
         ...(await reportOf(cluster, caller, node, asked)),
         NodeID: node.ID,
+        Removed,
         Volumes: (node.Volumes ?? []).filter(
           ({ Name }) =>
             asked.Volumes.some((one) => Name.startsWith(one)) && !isRemovedCopy(cluster.store, node, Name),

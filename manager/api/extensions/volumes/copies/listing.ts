@@ -1,7 +1,7 @@
 /** Lists the data on nodes that is not the current data of a recorded volume, and says what each copy is. Pure. */
 import type { OtherCopy } from '../../../../../proto/api/volumes.ts';
 import { nodeName } from '../../../../../proto/objects/node.ts';
-import type { ClusterNode, Service, VolumeCopy } from '../../../../../proto/objects/objects.ts';
+import type { ClusterNode, Service, Volume, VolumeCopy } from '../../../../../proto/objects/objects.ts';
 import { volumeMountsOf } from '../../../../../proto/options/volume-mounts.ts';
 import {
   oldCopyKeptMs,
@@ -33,6 +33,10 @@ export function otherCopy(view: View, node: ClusterNode, copy: VolumeCopy): Othe
   const { Name, Stack = '', Path } = copy;
   const Status = statusOf(view, node, copy);
   const retiredAt = Status === 'old' ? timeOfOldCopy(Name) : undefined;
+  const volume =
+    Path && Status === 'old'
+      ? view.list('volume').find((one) => one.Path === withoutOldCopySuffix(Path))
+      : volumeNamed(view, withoutOldCopySuffix(Name));
   return {
     Name,
     Stack,
@@ -41,19 +45,19 @@ export function otherCopy(view: View, node: ClusterNode, copy: VolumeCopy): Othe
     Node: nodeName(node),
     IsNodeDown: node.Status.State === 'down',
     Status,
-    IsLastResort: Status !== 'removed' && lacksCurrentData(view, withoutOldCopySuffix(Name)),
+    IsLastResort: Status !== 'removed' && lacksCurrentData(view, volume),
     ...(retiredAt !== undefined && { KeptUntil: new Date(retiredAt + oldCopyKeptMs).toISOString() }),
   };
 }
 
-function statusOf(view: View, node: ClusterNode, { Name, Marker }: VolumeCopy): OtherCopy['Status'] {
+function statusOf(view: View, node: ClusterNode, { Name, Marker, Path }: VolumeCopy): OtherCopy['Status'] {
   if (isRemovedCopy(view, node, Name)) return 'removed';
   const volume = volumeNamed(view, Name);
   const bound = volume ? boundUsersOf(view, Name).map(({ service }) => service.ID) : [];
   const isMounted = presentUsersOf(view, Name).some(({ service }) => !bound.includes(service.ID));
   if (isMounted || (!volume && isMountedByTemplate(view, node, Name))) return 'in-use';
   if (volume) return Marker?.ID === volume.ID ? 'outdated' : 'unknown';
-  return timeOfOldCopy(Name) === undefined ? 'unused' : 'old';
+  return timeOfOldCopy(Path ?? Name) === undefined ? 'unused' : 'old';
 }
 
 /** No index has the names that depend on a task's node or id, so the beginning of the name has to do. */
@@ -70,8 +74,7 @@ function isMountedByTemplate(view: View, node: ClusterNode, name: string): boole
   });
 }
 
-function lacksCurrentData(view: View, name: string): boolean {
-  const volume = volumeNamed(view, name);
+function lacksCurrentData(view: View, volume: Volume | undefined): boolean {
   if (!volume) return false;
   const owner = view.get('node', volume.NodeID);
   return !owner || owner.Status.State === 'down' || damageOf(view, volume) !== undefined;
