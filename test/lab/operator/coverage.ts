@@ -26,6 +26,10 @@ export function nextStep(
   random: SeededRandom,
   without: readonly string[],
 ): Step {
+  // The cluster knows a directory only after a service has started on it.
+  if (covered.size === 0) return { operation: 'up' };
+  // Most operations need a project that is up, and `up` may need the node that is off.
+  const urgent = model.isUpRefused ? 'power on' : 'up';
   const isNew = (step: Step) => combinationsOf(model, step).some((key) => !covered.has(key));
   const choices = names
     .filter((operation) => !without.includes(operation))
@@ -33,8 +37,7 @@ export function nextStep(
       const steps = operations[operation].targets(model).map((target) => ({ operation, ...target }));
       const fresh = steps.filter(isNew);
       if (fresh.length > 0) return Array<Step[]>(newWeight).fill(fresh);
-      // Most operations need a project that is up.
-      return steps.length === 0 ? [] : Array<Step[]>(operation === 'up' ? 3 * newWeight : 1).fill(steps);
+      return steps.length === 0 ? [] : Array<Step[]>(operation === urgent ? 3 * newWeight : 1).fill(steps);
     });
   const steps = choices[random.integer(choices.length)]!;
   return steps[random.integer(steps.length)]!;

@@ -71,6 +71,8 @@ export interface Model {
   /** The project's directory on the workstation. */
   readonly folder: string;
   readonly isUp: boolean;
+  /** The project is down, and `up` was refused because of the host that is off. */
+  readonly isUpRefused?: boolean;
   /** The last deployments with different settings, the current one first. */
   readonly deployments: readonly { readonly number: string; readonly settings: Settings }[];
   readonly off?: string | undefined;
@@ -153,7 +155,7 @@ export function withSettings(
 
 export function started(model: Model): Model {
   const absent = model.stores.filter(({ data }) => data === 'absent');
-  return withStores({ ...model, isUp: true }, absent, () => ({ data: 'present' }));
+  return withStores({ ...model, isUp: true, isUpRefused: false }, absent, () => ({ data: 'present' }));
 }
 
 export function stopped(model: Model): Model {

@@ -180,8 +180,11 @@ async function replaceManager(operator: Operator, host: string): Promise<void> {
 const table = {
   up: {
     targets: (model) => once(!model.isUp),
-    // The project's data may be on the node that is down.
-    run: (operator) => up(operator, operator.model, build, operator.model.off !== undefined),
+    async run(operator) {
+      // The project's data may be on the node that is down.
+      await up(operator, operator.model, build, operator.model.off !== undefined);
+      operator.model = { ...operator.model, isUpRefused: !operator.model.isUp };
+    },
   },
   down: {
     targets: (model) => once(model.isUp),
@@ -337,7 +340,7 @@ const table = {
     condition: 'one down',
     async run(operator, { host }) {
       await operator.machines.boot(host);
-      operator.model = { ...operator.model, off: undefined };
+      operator.model = { ...operator.model, off: undefined, isUpRefused: false };
     },
   },
   'stop waiting for the node': {
