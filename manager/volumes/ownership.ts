@@ -106,7 +106,9 @@ function keysForNode({ op, object, previous }: Extract<StoreEvent, { kind: 'node
   if (isSame && op === 'update') return [];
   const copies = [...(object.Volumes ?? []), ...(previous?.Volumes ?? [])];
   const owned = view.find('volume', 'node', object.ID).map(({ Spec }) => Spec.Name);
-  return [...owned, ...copies.map(({ Name }) => Name)];
+  // The first report may show that a machine has joined again without the copy of a removed volume.
+  const removed = object.Volumes && !previous?.Volumes ? view.list('removedVolume') : [];
+  return [...owned, ...copies.map(({ Name }) => Name), ...removed.map(({ Spec }) => Spec.Name)];
 }
 
 /** Forgets a removal that has failed, and the nodes whose copy is gone or was chosen again: their next data is new. */
@@ -119,9 +121,15 @@ function settleRemovals(view: View, name: string): Change[] {
       const node = view.get('node', id);
       return node !== undefined && isRemovedCopy(view, node, name);
     });
-    if (NodeIDs.length === removed.NodeIDs.length) return [];
-    if (NodeIDs.length === 0 && !removed.VolumeID) return [removal];
-    return [{ op: 'update', kind: 'removedVolume', object: { ...removed, NodeIDs } }];
+    const { Hostnames: named = [] } = removed;
+    const isWithoutCopy = (node: ClusterNode) =>
+      node.Volumes !== undefined && node.Status.State !== 'down' && !isRemovedCopy(view, node, name);
+    const Hostnames = named.filter(
+      (host) => !view.list('node').some((node) => nodeName(node) === host && isWithoutCopy(node)),
+    );
+    if (NodeIDs.length === removed.NodeIDs.length && Hostnames.length === named.length) return [];
+    if (NodeIDs.length + Hostnames.length === 0 && !removed.VolumeID) return [removal];
+    return [{ op: 'update', kind: 'removedVolume', object: { ...removed, NodeIDs, Hostnames } }];
   });
 }
 

@@ -52,6 +52,8 @@ export interface RemovedVolume extends Meta<RemovedVolumeId> {
   VolumeID?: VolumeId;
   /** The nodes that had a copy, with or without a marker, and still have it. */
   NodeIDs: NodeId[];
+  /** Their names, which identify a copy without a marker on a machine that joins again as another node. */
+  Hostnames?: string[];
 }
 
 /** The backups of a volume, or of the cluster itself. Times are RFC 3339. */

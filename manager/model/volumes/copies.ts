@@ -36,9 +36,11 @@ export function isRemovedCopy(view: View, node: ClusterNode, name: string): bool
   if (!mayHoldData(copy) || copy.IsExternal || (volume?.NodeID === node.ID && !volume.IsReserved))
     return false;
   return removals.some(
-    ({ VolumeID, NodeIDs }) =>
+    ({ VolumeID, NodeIDs, Hostnames = [] }) =>
       !view.get('volume', VolumeID) &&
-      (NodeIDs.includes(node.ID) || (VolumeID !== undefined && copy.Marker?.ID === VolumeID)),
+      (NodeIDs.includes(node.ID) ||
+        Hostnames.includes(nodeName(node)) ||
+        (VolumeID !== undefined && copy.Marker?.ID === VolumeID)),
   );
 }
 

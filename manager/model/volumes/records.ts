@@ -45,7 +45,7 @@ export function newRemovedVolume(
   holders: readonly ClusterNode[],
 ): RemovedVolume {
   const Spec = { Name, Labels: stack ? { [stackLabel]: stack } : {} };
-  return { ...newMeta(id), Spec, NodeIDs: holders.map(({ ID }) => ID) };
+  return { ...newMeta(id), Spec, NodeIDs: holders.map(({ ID }) => ID), Hostnames: holders.map(nodeName) };
 }
 
 /**

@@ -62,6 +62,34 @@ describe('copies of a removed volume', () => {
     assert.match(world.nodes('db').join(), /^n[12]$/);
   });
 
+  /** The machine of n2 leaves the cluster, and joins as node n4. */
+  function rejoin(...copies: VolumeCopy[]): VolumeWorld {
+    const { Description } = world.store.get('node', 'n2' as NodeId)!;
+    world.removeNode('n2').runFor(1_000);
+    world.apply([{ op: 'create', kind: 'node', object: makeNode('n4', { Description }) }]);
+    return world
+      .run()
+      .has('n4', ...copies)
+      .run();
+  }
+
+  it('knows a copy without a marker by the name of its machine, which has left and joined again', () => {
+    rejoin({ Name: 'data' })
+      .add('db', [mount('data')], on('n2'))
+      .run();
+    assert.match(world.wait('db'), /node n2 still has data of the removed volume data/);
+    assert.deepEqual(world.assign('data', 'n4').run().nodes('db'), ['n4']);
+  });
+
+  it('takes a volume for new data when a machine of that name had joined without the copy', () => {
+    rejoin()
+      .has('n4', { Name: 'data' })
+      .load('n2')
+      .add('db', [mount('data')])
+      .run();
+    assert.deepEqual(world.nodes('db'), ['n4']);
+  });
+
   it('waits for the first report of a node that has joined since', () => {
     const { Description } = world.store.get('node', 'n1' as NodeId)!;
     const object = makeNode('n4', { Description: { ...Description, Hostname: 'n4' } });
