@@ -13,6 +13,8 @@ import {
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
+import { copyOn } from '../../../../manager/model/volumes/copies.ts';
+import { lastUseOfCopy } from '../../../../manager/model/volumes/records.ts';
 import { waitFor } from '../../../agent/wait.ts';
 import { TransferCluster } from './transfer-cluster.ts';
 
@@ -58,6 +60,12 @@ describe('importing and exporting a volume', () => {
     assert.equal(readFileSync(cluster.target.engine.path('data', 'first'), 'utf8'), 'x'.repeat(512));
     assert.equal(statSync(cluster.target.engine.path('data')).mode & 0o777, 0o750);
     assert.deepEqual(cluster.source.engine.files(cluster.oldCopies(cluster.source)[0]!), ['log', 'payload']);
+    await cluster.report(cluster.source);
+    const old = copyOn(
+      cluster.world.store.get('node', cluster.source.id),
+      cluster.oldCopies(cluster.source)[0]!,
+    );
+    assert.equal(lastUseOfCopy(cluster.volume, old?.FormerMarker)?.isReplaced, true);
   });
 
   it('refuses a node on which the running service could not start again', async () => {
