@@ -26,7 +26,7 @@ import {
   volumesOfTask,
 } from '../model/volumes/claims.ts';
 import { copyOn, evidenceOn, isRemovedCopy, nodesWithData } from '../model/volumes/copies.ts';
-import { directoryOfPin, unrecordedPaths } from '../model/volumes/directories.ts';
+import { isReplacedPin, unrecordedPaths } from '../model/volumes/directories.ts';
 import { lastUses, reservationState, tasksBoundTo, type VolumeUse } from '../model/volumes/last-use.ts';
 import { newVolume } from '../model/volumes/records.ts';
 import { liveTasksOf, usersOf } from '../model/volumes/users.ts';
@@ -166,7 +166,7 @@ function showsFailure(view: View, { Spec, IsReserved, Operation, Outcome }: Volu
 function correct(view: View, volume: Volume): Change | undefined {
   const removal: Change = { op: 'remove', kind: 'volume', id: volume.ID };
   const update = (object: Volume): Change => ({ op: 'update', kind: 'volume', object });
-  if (isDeclined(view, volume.Spec.Name) || directoryOfPin(view, volume.Spec.Name)) return removal;
+  if (isDeclined(view, volume.Spec.Name) || isReplacedPin(view, volume.Spec.Name)) return removal;
   if (volume.IsReserved) {
     const { IsReserved: _, ...confirmed } = volume;
     return { used: update(confirmed), unused: removal, open: undefined }[reservationState(view, volume)];

@@ -18,7 +18,7 @@ import { oldCopiesOf } from '../model/volume-descriptions.ts';
 import { backupServiceOf, volumesSavedWith } from '../model/volumes/backup-policy.ts';
 import { volumeNamed } from '../model/volumes/claims.ts';
 import { copyOn, mayHoldData, nodesWithData, reportsVolumes } from '../model/volumes/copies.ts';
-import { directoryOfPin, reasonToStay, refusalOfNewDirectories } from '../model/volumes/directories.ts';
+import { reasonToStay, refusalOfNewDirectories } from '../model/volumes/directories.ts';
 import { candidatesFor } from '../model/volumes/location.ts';
 import {
   hasData,
@@ -156,8 +156,6 @@ function byPreference(view: View, volume: Volume, nodes: readonly ClusterNode[])
 /** The remedies that do without the recorded copy: a backup and other copies, then no data. */
 function withoutCopy(scene: Scene): Remedy[] {
   const { view, volume, name, reference, table } = scene;
-  const followed = directoryOfPin(view, name);
-  if (followed) return [{ Text: `it follows volume ${followed.Spec.Name}, so use a remedy of that volume` }];
   const able = nodesForServices(view, volumesPlacedWith(view, volume), table);
   const nodes = byPreference(view, volume, able).filter((node) => !refusalOfDirectories(node, volume));
   const [best] = nodes;

@@ -5,7 +5,12 @@ import type { Command } from 'commander';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
 import type { InspectedVolume, RemoveResponse } from '../../../proto/api/volumes.ts';
 import { isAnonymousVolumeOf, type Project } from '../../../proto/compose/project/project.ts';
-import { declaredVolumes, unknownOrphans, volumesToRemove } from '../../../proto/compose/project/removal.ts';
+import {
+  declaredVolumes,
+  pinsToRemove,
+  unknownOrphans,
+  volumesToRemove,
+} from '../../../proto/compose/project/removal.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { type Context, forEach } from '../../client/command-context.ts';
@@ -78,10 +83,15 @@ async function down(
   }
   if (volumes.length > 0) await confirm(volumes, flags);
   await removeServices(context, stack, removed, names);
-  await forEach(
-    volumes.map(({ Name }) => Name),
-    (name) => removeVolume(context, volumes.find(({ Name }) => Name === name)!),
-  );
+  if (!project || !flags.volumes) return;
+  const gone = volumes.map(({ Name }) => Name);
+  await forEach(gone, (name) => removeVolume(context, volumes.find(({ Name }) => Name === name)!));
+  // The leader removes a reservation by itself.
+  const recorded = (await getVolumes(context.client()))
+    .filter(({ Stack, State }) => Stack === stack.name && State !== 'reserved')
+    .map(({ Name }) => Name);
+  for (const pin of pinsToRemove(project, names, gone, recorded))
+    await context.client().delete(volumePath(pin));
 }
 
 /** Other nodes' copies go too, because a later `up` would find them. What a node that is down has is not used again. */

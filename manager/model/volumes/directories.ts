@@ -64,12 +64,10 @@ export function placedSpec(view: View, ServiceID: Task['ServiceID'], spec: Servi
   return { ...spec, TaskTemplate: { ...spec.TaskTemplate, Placement: { ...Placement, Constraints } } };
 }
 
-/** The directory that keeps a pinned slot on its node in the pin's place. */
-export function directoryOfPin(view: View, name: string): Volume | undefined {
+/** Whether the record of a directory keeps a pinned slot on its node, so that the pin is not needed. */
+export function isReplacedPin(view: View, name: string): boolean {
   const services = isSlotPin(name) ? usersOf(view, name).map(({ service }) => service) : [];
-  return services.flatMap(({ ID, Spec }) =>
-    volumeMountsOf(Spec, ID).flatMap((mount) => directoryOf(view, mount) ?? []),
-  )[0];
+  return services.some(({ ID, Spec }) => volumeMountsOf(Spec, ID).some((mount) => directoryOf(view, mount)));
 }
 
 /** A container keeps a directory that was deleted, so it has to be replaced when the user provides another one. */
@@ -95,9 +93,7 @@ function pathsOf({ TaskTemplate }: ServiceSpec): string[] {
  * "because …".
  */
 export function reasonToStay(view: View, volumes: readonly Volume[]): string | undefined {
-  const directory =
-    volumes.find(({ Path }) => Path) ??
-    volumes.map(({ Spec }) => directoryOfPin(view, Spec.Name)).find(Boolean);
+  const directory = volumes.find(({ Path }) => Path);
   if (directory)
     return `a drain does not move the directory ${directory.Path}. To move it: shoal volume move ${directory.Spec.Name} NODE`;
   const users = volumes.flatMap(({ Spec }) => boundUsersOf(view, Spec.Name));

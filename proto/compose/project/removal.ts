@@ -1,7 +1,14 @@
 /** Decides what `compose down` removes. In: the project, the stack's services, the cluster's volumes. Pure. */
+import { slotPinName } from '../../options/volume-mounts.ts';
 import { ShoalError } from '../../runtime/errors.ts';
 import { isOfRelativePath } from './other-volumes.ts';
-import { isAnonymousVolumeOf, isNamedAfter, type Project } from './project.ts';
+import {
+  isAnonymousVolumeOf,
+  isNamedAfter,
+  type Project,
+  type ProjectMount,
+  serviceName,
+} from './project.ts';
 
 /** A service of a profile that can't be read would look like an orphan. */
 export function unknownOrphans(): ShoalError {
@@ -79,4 +86,23 @@ export function volumesToRemove<Volume extends UsedVolume>(
       );
   }
   return { volumes, notes };
+}
+
+/** The pins among the names `recorded` whose services have no data left on a node once the volumes `gone` are removed. */
+export function pinsToRemove(
+  project: Project,
+  names: readonly string[],
+  gone: readonly string[],
+  recorded: readonly string[],
+): string[] {
+  const isGone = ({ type, source }: ProjectMount) => {
+    if (!source) return true;
+    const { name = source, driver_opts } = project.volumes?.[source] ?? {};
+    return type === 'volume' && !driver_opts && gone.includes(name);
+  };
+  const services = servicesOf(project, names).filter(([, { volumes = [] }]) => volumes.every(isGone));
+  return recorded.filter((name) => {
+    const slot = Number(name.slice(name.lastIndexOf('.') + 1));
+    return services.some(([key]) => name === slotPinName(serviceName(project.name, key), slot));
+  });
 }

@@ -234,6 +234,7 @@ describe('shoal compose', function () {
     await out('up --wait');
     assert.match(await out('down -v --yes'), /Removing volume data_shared/);
     await assert.rejects(client.get('/swarm/volumes/data_shared'), { code: 'not-found' });
+    assert.doesNotMatch(await daemon.out('volume', 'ls', '-q'), /slot:data_web/);
   });
 
   it('gives a volume that only the image declares a name, pulls for that except in a plan, and removes it with down -v', async () => {

@@ -22,7 +22,7 @@ import {
   ownerName,
   reportsVolumes,
 } from '../../../model/volumes/copies.ts';
-import { directoryOfPin, placedSpec, reasonToStay } from '../../../model/volumes/directories.ts';
+import { placedSpec, reasonToStay } from '../../../model/volumes/directories.ts';
 import { withOutcome } from '../../../model/volumes/operations.ts';
 import { presentUsersOf } from '../../../model/volumes/present-users.ts';
 import { newVolume, nextGeneration, withEndedGeneration } from '../../../model/volumes/records.ts';
@@ -48,7 +48,6 @@ export function assignmentChanges(view: View, assignment: Assignment): Change[] 
   const { name, node, newId, now } = assignment;
   const volume = volumeNamed(view, name);
   checkUsers(view, name);
-  requireOwnPin(view, name);
   if (!volume) checkNewName(view, name, node);
   // No operation can end without the volume's node.
   else if (view.get('node', volume.NodeID)) requireNoOperation(volume);
@@ -77,17 +76,6 @@ function checkUsers(view: View, name: string): void {
   throw new ShoalError(
     'failed-precondition',
     `volume ${name} can't be assigned to a node, because all services that mount it have the label shoal.volume.sticky=false. Remove that label first`,
-  );
-}
-
-/** Throws for a pin that only follows a directory. */
-export function requireOwnPin(view: View, name: string): void {
-  const directory = directoryOfPin(view, name);
-  if (!directory) return;
-  const other = directory.Spec.Name;
-  throw new ShoalError(
-    'failed-precondition',
-    `${name} follows the directory ${directory.Path} on node ${ownerName(view, directory)}. Move that with \`shoal volume move ${other} NODE\`, or use what another node has there with \`shoal volume assign ${other} NODE\``,
   );
 }
 

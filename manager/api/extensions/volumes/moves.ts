@@ -22,7 +22,6 @@ import type { ApiHost, ManagedCluster } from '../../api-host.ts';
 import { actionPlan, requireShownPlan } from '../../http/action-plans.ts';
 import { lookupNode } from '../../http/lookup.ts';
 import { commit, jsonBody, managedCluster, pathOf } from '../../http/request.ts';
-import { requireOwnPin } from './assignment.ts';
 import { volumeMove } from './intents.ts';
 import {
   isNames,
@@ -96,7 +95,6 @@ function requireWanted(
 ): void {
   const { Name } = volume.Spec;
   const volumes = volumesMovedWith(view, volume);
-  requireOwnPin(view, Name);
   const reason = reasonToStay(view, volumes);
   const isOfPin = volumes.some((one) => !hasData(one));
   if (reason && (!Node || (isOfPin && !Force)))
