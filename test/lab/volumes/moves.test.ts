@@ -8,6 +8,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { formerMarkerOf } from '../../../proto/volumes/copy-names.ts';
 import { type ReplaceStep, replaceSteps } from '../../../proto/volumes/operations.ts';
 import { clientOf, leaderHost } from '../cluster.ts';
 import { Lab, type LabHost, labMissing, repositoryRoot, waitFor } from '../lab.ts';
@@ -240,6 +241,8 @@ describe('lab: moving volumes', () => {
     assert.equal(await db.within(await owner(), 'ls later 2>&1 >/dev/null | wc -l'), '1\n');
 
     const old = (await oldCopiesOn(lab.host(3))).at(-1)!;
+    const { stdout } = await lab.host(3).engine('volume', 'inspect', old);
+    assert.equal(formerMarkerOf(JSON.parse(stdout)[0].Labels)?.Generation, Generation);
     const docs = readFileSync(join(repositoryRoot, 'docs', 'volumes.md'), 'utf8');
     const commands = [...docs.matchAll(/^ {4}\$ (shoal .*shop_db\.old-\d+-\d+.*)$/gm)].map(
       ([, line]) => line!,
