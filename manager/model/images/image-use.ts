@@ -10,6 +10,7 @@ import {
 import { pushAgain } from '../../../proto/images/manifest.ts';
 import type { Image, ServiceRevision, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
+import type { RestoreOperation } from '../../../proto/volumes/backup-requests.ts';
 import type { MoveOperation } from '../../../proto/volumes/operations.ts';
 import { stackByLabel } from '../kinds/kind.ts';
 import type { View } from '../view.ts';
@@ -48,15 +49,20 @@ export function usersOfImage(view: View, image: Image): { Services: string[]; Hi
   return { Services, History: namesOf(revisions).filter((name) => !Services.includes(name)) };
 }
 
-/** Whether one of a node's tasks has the image, or a volume of a service with the image is being moved to the node. */
+/** Whether one of a node's tasks has the image, or the node is getting a volume or loading a dump of a service with the image. */
 export function needsImage(view: View, nodeId: string, image: string): boolean {
   const revisions = view.find('revision', 'image', storedReferenceOf(image) ?? '').map(({ ID }) => ID);
   if (view.find('task', 'node', nodeId).some(({ RevisionID }) => revisions.includes(RevisionID))) return true;
-  return view
+  const moved = view
     .find('volume', 'operation', 'move')
     .filter(({ Operation }) => (Operation as MoveOperation).Target === nodeId)
     .flatMap(({ Spec }) => boundUsersOf(view, Spec.Name))
-    .some(({ service }) => service.Spec.TaskTemplate.ContainerSpec.Image === image);
+    .map(({ service }) => service);
+  const loading = view.find('volume', 'operation', 'restore').map(({ Operation }) => {
+    const { Target, Load } = Operation as RestoreOperation;
+    return Target === nodeId && Load ? view.get('service', Load.ServiceID) : undefined;
+  });
+  return [...moved, ...loading].some((service) => service?.Spec.TaskTemplate.ContainerSpec.Image === image);
 }
 
 /** Throws when a spec has the cluster's host in its image, but names none that the cluster keeps. */

@@ -16,6 +16,7 @@ import { afterCheck } from '../../model/volumes/backup-schedule.ts';
 import { withBackupState } from '../../model/volumes/backup-status.ts';
 import { volumeNamed } from '../../model/volumes/claims.ts';
 import { seriesOf } from '../../model/volumes/records.ts';
+import { pullImage } from '../operations/move.ts';
 import type { OperationRun } from '../operations/operation-run.ts';
 import { type DataSource, replaceData } from '../operations/replace-data.ts';
 import { ask } from './backups.ts';
@@ -78,8 +79,7 @@ function loadedDump(run: Run, { ServiceID, Slot }: NonNullable<RestoreOperation[
   return {
     async fill(volume) {
       if (volume.Spec.Name !== From) return;
-      const { Image, PullOptions } = loader().service.Spec.TaskTemplate.ContainerSpec;
-      await run.request(Target, 'pull-image', { image: Image, registryAuth: PullOptions?.RegistryAuth });
+      await pullImage(run, Target, loader().service);
       // The database needs at least as much space again.
       await run.request(Target, 'create-staging', {
         name: From,

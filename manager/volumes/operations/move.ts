@@ -1,6 +1,6 @@
 /** Moves volumes to another node with rsync: passes while their tasks run, a last one after they have stopped, and a comparison of all data. */
-import { newId } from '../../../proto/objects/ids.ts';
-import type { Volume } from '../../../proto/objects/objects.ts';
+import { type NodeId, newId } from '../../../proto/objects/ids.ts';
+import type { Service, Volume } from '../../../proto/objects/objects.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { within } from '../../../proto/runtime/runtime.ts';
 import type { MoveOperation } from '../../../proto/volumes/operations.ts';
@@ -58,18 +58,26 @@ async function prepare(run: Run, volume: Volume, sizes: Map<string, number>): Pr
   const { labels, bytes, diskBytes, remap } = await run.request(Source, 'describe-source', sourceOf(volume));
   sizes.set(volume.Spec.Name, bytes);
   for (const { service } of boundUsersOf(run.view, volume.Spec.Name)) {
-    if (service.Spec.Mode.Replicated?.Replicas === 0) continue;
-    const { Image, PullOptions } = service.Spec.TaskTemplate.ContainerSpec;
-    const Text = `pulling the image of ${service.Spec.Name}`;
-    run.report({ Text });
-    await run.request(
-      Target,
-      'pull-image',
-      { image: Image, registryAuth: PullOptions?.RegistryAuth },
-      { onProgress: ({ waitsFor }) => run.report({ Text: `${Text}: ${waitsFor}` }) },
-    );
+    if (service.Spec.Mode.Replicated?.Replicas !== 0) await pullImage(run, Target, service);
   }
   return { labels, freeBytes: diskBytes, program: 'rsync', remap };
+}
+
+/** The managers give a built image only to a node for which `needsImage` holds. */
+export async function pullImage(
+  run: Pick<OperationRun, 'report' | 'request'>,
+  nodeId: NodeId,
+  service: Service,
+): Promise<void> {
+  const { Image, PullOptions } = service.Spec.TaskTemplate.ContainerSpec;
+  const Text = `pulling the image of ${service.Spec.Name}`;
+  run.report({ Text });
+  await run.request(
+    nodeId,
+    'pull-image',
+    { image: Image, registryAuth: PullOptions?.RegistryAuth },
+    { onProgress: ({ waitsFor }) => run.report({ Text: `${Text}: ${waitsFor}` }) },
+  );
 }
 
 async function copyWhileRunning(

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import type { ManagedCluster } from '../../../../../manager/api/api-host.ts';
+import { needsImage } from '../../../../../manager/model/images/image-use.ts';
 import { seriesOf } from '../../../../../manager/model/volumes/records.ts';
 import type { Snapshot } from '../../../../../proto/backup/snapshot-tags.ts';
 import { capabilitiesLabel } from '../../../../../proto/options/agent-capabilities.ts';
@@ -153,6 +154,16 @@ describe('API: restores of volumes', () => {
         [operation('copy').Load, operation('orders').Load],
         [undefined, { ServiceID: json.ID, Slot: 1 }],
       );
+    });
+
+    it('lets only the node that loads it get the built image of the service', async () => {
+      await cluster.create('db', ['orders'], { Labels });
+      const mayGet = (image: string) =>
+        ['h1', 'h2', 'h3'].filter((name) => needsImage(cluster.host.store, cluster.node(name).ID, image));
+      await succeeds(restore('orders', { As: 'copy', Node: 'h3' }));
+      assert.deepEqual(mayGet('db:1'), []);
+      await succeeds(restore('orders', { Force: true, Node: 'h3' }));
+      assert.deepEqual([mayGet('db:1'), mayGet('other:1')], [['h3'], []]);
     });
 
     it('loads the volume of a replica in the slot of that replica', async () => {
