@@ -72,10 +72,12 @@ function withVolumes(model: Model, rows: readonly VolumeRow[]): Model {
   const listed = rows
     .map(({ Name, Node, Users, State }) => `\n  ${Name} on ${Node}, ${State}, used by ${Users}`)
     .join('');
+  // The record of a directory replaces the pin that its service has until then.
+  assert.ok(!rows.some(({ Name }) => Name.startsWith('slot:')), `volume ls shows a pin:${listed}`);
   return withStores(model, model.stores, (store) => {
     const user = new RegExp(`\\b${projectName}_${model.settings[store.name]!.service}\\b`);
     const isOfStore = ({ Name, Users }: VolumeRow) => (model.isUp ? user.test(Users) : Name === store.volume);
-    const row = rows.find((one) => isOfStore(one) && !one.Name.startsWith('slot:'));
+    const row = rows.find(isOfStore);
     const wrong = `volume ls is wrong about ${store.name}, whose data is ${store.data} (${store.host ?? 'any host'}):${listed}`;
     if (store.data === 'absent') {
       assert.notEqual(row?.State, 'ready', wrong);

@@ -52,8 +52,8 @@ export interface Store extends StoreKind {
   /** Whether the volume was removed or assigned since its last restore. A restore then has to name its snapshot. */
   readonly hasStartedAgain?: boolean;
   readonly archive?: Contents;
-  /** The data that stayed on a host that was off when the store got other data. */
-  readonly outdated?: Readonly<Record<string, Contents>>;
+  /** The hosts that kept their data when the store got other data on another host. */
+  readonly outdatedOn?: readonly string[];
 }
 
 /** What the compose file says about a store. */
@@ -172,7 +172,7 @@ export function removed(model: Model, stores: readonly Store[], { toMs }: Interv
     data: 'absent',
     host: undefined,
     contents: from(toMs),
-    outdated: {},
+    outdatedOn: [],
     hasStartedAgain: true,
   }));
 }
@@ -205,6 +205,19 @@ export function copied(contents: Contents, { fromMs, toMs }: Interval): Contents
   return [...before, { fromMs, toMs, isCertain: false }];
 }
 
+/** The model at the beginning of a step, or of a recommended command. */
+export interface Moment {
+  readonly atMs: number;
+  readonly model: Model;
+}
+
+/** The contents of a copy that is said to have all changes up to `untilMs`. It has none of a later step. */
+export function contentsAt(history: readonly Moment[], { name }: Store, untilMs: number): Contents {
+  const at = history.findLastIndex(({ atMs }) => atMs <= untilMs);
+  const { contents } = storeNamed(history[at]!.model, name);
+  return copied(contents, { fromMs: untilMs, toMs: history[at + 1]!.atMs });
+}
+
 /** `output` is that of `volume backup`. */
 export function backedUp(model: Model, store: Store, result: Interval & { readonly output: string }): Model {
   const id = /saved as snapshot (\w+)/.exec(result.output)![1]!;
@@ -225,8 +238,7 @@ export function replaced(
     data: 'present',
     host,
     contents: [...contents, ...copied([], interval), ...from(interval.toMs)],
-    ...(old.host &&
-      old.host !== host && { outdated: { ...old.outdated, [old.host]: copied(old.contents, interval) } }),
+    ...(old.host && old.host !== host && { outdatedOn: [...(old.outdatedOn ?? []), old.host] }),
   }));
 }
 

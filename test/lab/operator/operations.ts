@@ -116,14 +116,14 @@ async function renameService(operator: Operator, store: Store): Promise<void> {
     `shoal volume export ${store.volume} - | shoal volume import --node ${store.host} ${volume} -`,
   );
   await operator.run(`shoal volume rm ${store.volume}`);
-  const withoutPast = withStores(operator.model, [store], () => ({ volume, snapshots: [], outdated: {} }));
+  const withoutPast = withStores(operator.model, [store], () => ({ volume, snapshots: [], outdatedOn: [] }));
   await up(operator, { ...withoutPast, deployments: [] });
 }
 
 function move(operator: Operator, store: Store, host: string): Promise<boolean> {
   const mayBeRefused = !isReachable(operator.model, store) || !usableHosts(operator.model).includes(host);
   // The host may still have data from before a restore, which a move replaces only when it is told to.
-  const force = store.outdated?.[host] ? ' --force' : '';
+  const force = store.outdatedOn?.includes(host) ? ' --force' : '';
   return operator.attempt(`shoal volume move ${store.volume} ${host}${force}`, mayBeRefused, (model) =>
     withStores(model, [store], () => ({ host })),
   );

@@ -48,7 +48,7 @@ export class OperatorRun {
 
   async step(step: Step): Promise<void> {
     const operator = this.#operator;
-    const [before, sinceMs] = [operator.model, nowMs()];
+    const { model: before, atMs: sinceMs } = operator.begin();
     const conditions = [
       before.off && `${before.off} is off`,
       before.drained && `${before.drained} is drained`,

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { writeFiles } from '../../cli/compose/project-folder.ts';
 import { type Client, nowMs } from './client.ts';
 import type { Machines } from './machines.ts';
-import { type Interval, liveHosts, type Model } from './model.ts';
+import { type Interval, liveHosts, type Model, type Moment } from './model.ts';
 import { projectFiles } from './project.ts';
 
 const commandLimitSeconds = 240;
@@ -25,6 +25,7 @@ export class Operator {
   readonly machines: Machines;
   readonly client: Client;
   readonly log: (line: string) => void;
+  readonly history: Moment[] = [];
   model: Model;
 
   constructor(machines: Machines, client: Client, model: Model, log: (line: string) => void) {
@@ -32,6 +33,13 @@ export class Operator {
     this.client = client;
     this.model = model;
     this.log = log;
+  }
+
+  /** Begins a step or a recommended command. */
+  begin(): Moment {
+    const moment = { atMs: nowMs(), model: this.model };
+    this.history.push(moment);
+    return moment;
   }
 
   /** Writes the project's files as `model` has them. */

@@ -1,24 +1,29 @@
 /** Asks `shoal doctor`, runs the commands that it recommends, and checks that they end the problems. */
 import assert from 'node:assert/strict';
 import type { Finding } from '../../../cli/diagnosis/finding.ts';
+import type { Remedy } from '../../../proto/api/problems.ts';
 import { waitFor } from '../lab.ts';
 import { checkAnswersSince, checkState, settleMs } from './checks.ts';
-import { nowMs } from './client.ts';
 import {
   backedUp,
   type Contents,
+  contentsAt,
   isHealthy,
   type Model,
   removed,
   replaced,
   runs,
+  type Store,
   withStores,
 } from './model.ts';
 import type { Operator, Result } from './operator.ts';
 import { projectName } from './project.ts';
 
-/** What a recommended command does to the model. The checks show whether another command changes anything. */
-function effectOf(command: string, model: Model, result: Result): Model {
+/**
+ * What a recommended command does to the model. The checks show whether another command changes anything. `copyOf`
+ * returns the contents that a copy must have, according to the age that doctor has stated.
+ */
+function effectOf(command: string, model: Model, result: Result, copyOf: (store: Store) => Contents): Model {
   const [, noun, verb, ...words] = command.split(' ');
   const host = words.find((word) => /^h\d$/.test(word));
   if (noun === 'node' && command.includes('--availability active')) return { ...model, drained: undefined };
@@ -41,8 +46,10 @@ function effectOf(command: string, model: Model, result: Result): Model {
       return removed(model, [store], result);
     case 'restore':
       return withData((store.snapshots.find(({ id }) => words.includes(id)) ?? store.snapshots[0])?.contents);
+    case 'export':
+      return withData(copyOf(store));
     case 'assign': {
-      const assigned = withData(words.includes('--empty') ? [] : store.outdated?.[host!]);
+      const assigned = withData(words.includes('--empty') ? [] : copyOf(store));
       return withStores(assigned, [store], () => ({ hasStartedAgain: true }));
     }
     default:
@@ -70,9 +77,8 @@ function trueFindings(operator: Operator): Promise<Finding[]> {
   const allowed = isHealthy(model) ? [] : [...required, ...volumes, 'cluster'];
   return waitFor('doctor to report what is wrong, and nothing else', settleMs, async () => {
     const findings = await askDoctor(operator);
-    // The model knows neither backups that have failed nor the pins of slots. Their remedies must still end them.
-    const isModelled = ({ where, kind }: Finding) => kind !== 'backup' && !where.startsWith('volume slot:');
-    const untrue = findings.filter((one) => isModelled(one) && !allowed.includes(one.where));
+    // The model does not know backups that have failed. Their remedies must still end them.
+    const untrue = findings.filter(({ where, kind }) => kind !== 'backup' && !allowed.includes(where));
     const missing = required.filter(
       (one) => !findings.some(({ where, planned }) => where === one && !planned),
     );
@@ -85,14 +91,20 @@ function trueFindings(operator: Operator): Promise<Finding[]> {
   });
 }
 
-/** The first command that changes something. Starting a host and removing it are operations of their own. */
-function commandFor({ off }: Model, advice: Finding['advice'], waitsForNode: boolean): string | undefined {
-  const { Command = '', Host } =
-    advice.find((one) => one.Command && !one.IsReadOnly && !(off && one.Host === off)) ?? {};
+/**
+ * The first remedy with a command that changes something. Starting a host and removing it are operations of their own,
+ * and the model can't say what a copy of unknown age has.
+ */
+function bestRemedy({ off }: Model, advice: Finding['advice'], waitsForNode: boolean): Remedy | undefined {
+  const remedy = advice.find(
+    ({ Text, Command, IsReadOnly, Host }) =>
+      Command && !IsReadOnly && !(off && Host === off) && !Text.includes('age is unknown'),
+  );
+  const { Command = '', Host } = remedy ?? {};
   assert.equal(Host, undefined, `doctor recommends \`${Command}\` on ${Host}, which has no fault`);
   const isPostponed =
     /node (demote|rm)/.test(Command) || (waitsForNode && /volume (restore|assign|rm)/.test(Command));
-  return Command === '' || (off && isPostponed) ? undefined : Command;
+  return off && isPostponed ? undefined : remedy;
 }
 
 /**
@@ -106,8 +118,8 @@ export async function followAdvice(
   const followed = new Set<string>();
   for (;;) {
     const findings = await trueFindings(operator);
-    const commandOf = ({ advice }: Finding) => commandFor(operator.model, advice, waitsForNode);
-    const finding = findings.find(commandOf);
+    const remedyOf = ({ advice }: Finding) => bestRemedy(operator.model, advice, waitsForNode);
+    const finding = findings.find(remedyOf);
     if (!finding) {
       assert.ok(
         !isHealthy(operator.model) || findings.length === 0,
@@ -115,13 +127,15 @@ export async function followAdvice(
       );
       return;
     }
-    const command = commandOf(finding)!;
+    const { Command: command = '', DataFrom = '' } = remedyOf(finding)!;
     assert.ok(!followed.has(command), `doctor recommends \`${command}\` again:\n${textOf([finding])}`);
     followed.add(command);
     operator.log(`doctor: ${finding.where}: ${finding.what}`);
-    const [before, sinceMs] = [operator.model, nowMs()];
+    const { model: before, atMs: sinceMs } = operator.begin();
+    const copyOf = (store: Store) =>
+      contentsAt(operator.history, store, Date.parse(DataFrom) - performance.timeOrigin);
     await operator.run(command, (model, interval) =>
-      command.split(' && ').reduce((next, one) => effectOf(one, next, interval), model),
+      command.split(' && ').reduce((next, one) => effectOf(one, next, interval, copyOf), model),
     );
     await checkState(operator);
     checkAnswersSince(operator, before, sinceMs);
