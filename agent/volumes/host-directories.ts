@@ -30,6 +30,8 @@ interface Entry {
   readonly path: string;
   readonly labels: Labels;
   readonly marker?: VolumeMarker | undefined;
+  /** A file system was mounted on the directory when it last had data. */
+  readonly isMountPoint?: boolean;
   /** Only of a staging volume: its folder, and the directory beside it that the folder's `_data` is to replace. */
   readonly staging?: { readonly folder: string; readonly replaces: string };
 }
@@ -93,15 +95,29 @@ export class HostDirectories {
   async inspect(name: string): Promise<EngineVolume | undefined> {
     const entry = this.#entries.get(name);
     if (!entry) return undefined;
-    const directory = await this.#resolve(entry.staging ? join(entry.staging.folder, '_data') : entry.path);
-    const hasChanged = !directory !== this.#missing.has(name);
-    if (hasChanged && !entry.staging && entry === this.#entries.get(name)) {
+    const directory = entry.staging
+      ? await this.#resolve(join(entry.staging.folder, '_data'))
+      : await this.#examine(name, entry);
+    return { ...volumeOf(name, entry), ...(directory && { directory }) };
+  }
+
+  /** Notes whether the directory is missing. The empty mount point of a disk that is not mounted counts as missing. */
+  async #examine(name: string, entry: Entry): Promise<string | undefined> {
+    const found = await this.#resolve(entry.path);
+    const isMountPoint = found !== undefined && (await mountPoints()).includes(found);
+    const lacksDisk =
+      found && entry.isMountPoint && !isMountPoint && (await pathState(found)).Kind === 'empty';
+    const directory = lacksDisk ? undefined : found;
+    if (entry !== this.#entries.get(name)) return directory;
+    if (!directory !== this.#missing.has(name)) {
       if (directory) this.#missing.delete(name);
       else if (oldCopyLabel in entry.labels && !entry.marker) await this.remove(name);
       else this.#missing.add(name);
       this.#onChange();
     }
-    return { ...volumeOf(name, entry), ...(directory && { directory }) };
+    if (directory && isMountPoint !== Boolean(entry.isMountPoint))
+      await this.#change(name, (stored) => stored && { ...stored, isMountPoint });
+    return directory;
   }
 
   async add({ name, path, labels, contents }: VolumeRequestOf<'add-directory'>): Promise<void> {
@@ -115,8 +131,11 @@ export class HostDirectories {
     if (contents === 'none' && hasData)
       refuse(`${path} holds data. Leave out --empty to use that data, or move it away first`);
     if (!directory) refuse(`${path} is not a directory`);
-    await this.#change(name, (entry) => (entry?.path === path ? entry : { path, labels }));
-    this.#missing.delete(name);
+    await this.#change(name, (entry) => {
+      if (entry?.path !== path) return { path, labels };
+      return contents ? { ...entry, isMountPoint: false } : entry;
+    });
+    await this.inspect(name);
   }
 
   /** Resolves with false when the name is unknown. */

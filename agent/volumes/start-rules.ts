@@ -33,7 +33,7 @@ export function refusalOf(
     return `volume ${name} on node ${node} is newer than the managers expected when they assigned this task (generation ${marker.Generation}, not ${generation}). ${choose}`;
   }
   if (found?.hostPath && !found.directory) {
-    return `the directory ${found.hostPath} is missing on node ${node}. Bring it back, restore it with "shoal volume restore ${name} --force", or start without data with "shoal volume assign ${name} ${node} --empty"`;
+    return `the directory ${found.hostPath} is missing on node ${node}, or its disk is not mounted. Bring it back, restore it with "shoal volume restore ${name} --force", or start without data with "shoal volume assign ${name} ${node} --empty"`;
   }
   if (!expected) return undefined;
   if (!found || marker?.Generation === 0) {

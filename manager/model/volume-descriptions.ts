@@ -91,7 +91,7 @@ function stateOf(view: View, volume: Volume): Pick<ListedVolume, 'State' | 'Prob
     return failing(
       damage,
       volume.Path
-        ? `the directory ${volume.Path} is missing on node ${owner}`
+        ? `the directory ${volume.Path} is missing on node ${owner}, or its disk is not mounted`
         : `node ${owner} no longer has it`,
     );
   if (damage === 'replaced')

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
@@ -106,6 +107,28 @@ describe('directories of the host as volumes', () => {
       );
     }
     assert.equal(crashes, 6);
+  });
+
+  it('takes a mount point for missing while its disk is not mounted, until the user starts without data', async function () {
+    if (process.getuid?.() !== 0) return this.skip();
+    const isPresent = async () => (await daemon().directories.inspect(name))?.directory !== undefined;
+    async function mountAndUnmount(): Promise<void> {
+      execFileSync('mount', ['-t', 'tmpfs', 'disk', path]);
+      assert.ok(await isPresent().finally(() => execFileSync('umount', [path])));
+    }
+    await add();
+    // The user has moved the data off the disk, and later empties the directory on purpose.
+    await mountAndUnmount();
+    assert.ok(await isPresent());
+    fs.rmSync(join(path, 'old'));
+    assert.ok(await isPresent());
+
+    await mountAndUnmount();
+    assert.ok(!(await isPresent()));
+    await add();
+    assert.ok(!(await isPresent()));
+    await add({ contents: 'none' });
+    assert.ok(await isPresent());
   });
 
   it('reports no directory while it is missing, and forgets an old copy that the user has deleted', async () => {
