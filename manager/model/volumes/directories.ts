@@ -54,10 +54,8 @@ export function unrecordedPaths(view: View, task: Task): VolumeMount[] {
  */
 export function placedSpec(view: View, ServiceID: Task['ServiceID'], spec: ServiceSpec): ServiceSpec {
   const pin = pinIndex(spec);
-  const [claim] = pin < 0 ? [] : claimsOfSlot(view, { ServiceID, Slot: 1 }, spec);
-  const names = claim
-    ? [...claimsOfSlot(view, { ServiceID, Slot: 1 }, spec), ...namesPlacedWith(view, claim)]
-    : [];
+  const claims = pin < 0 ? [] : claimsOfSlot(view, { ServiceID, Slot: 1 }, spec);
+  const names = claims[0] ? [...claims, ...namesPlacedWith(view, claims[0])] : [];
   if (!names.some((name) => volumeNamed(view, name)?.Path)) return spec;
   const { Placement } = spec.TaskTemplate;
   const Constraints = Placement?.Constraints?.filter((_, at) => at !== pin) ?? [];

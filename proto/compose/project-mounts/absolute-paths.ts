@@ -1,7 +1,6 @@
 /** Decides on which nodes a service can use an absolute bind mount, and whether the directory is created. */
 import { optionLabel } from '../../options/service-options.ts';
-import { directoryName } from '../../syntax/host-directory.ts';
-import { isInPlace } from '../project/other-volumes.ts';
+import { directoryName, isDirectoryName } from '../../syntax/host-directory.ts';
 import { runsAnywhere } from './project.ts';
 import { isOutside, normalized, type Source } from './sources.ts';
 import {
@@ -206,7 +205,7 @@ function requireNoOtherData(search: Search, host: Host | undefined): void {
     refuse(
       `is missing on ${node}, where ${services.join(', ')} had data before. Bring the data to this path, ${empty}`,
     );
-  const stray = survey.known?.find((one) => one.isStray && one.isRecorded && isInPlace(one));
+  const stray = survey.known?.find((one) => one.isStray && one.isRecorded && isDirectoryName(one.name));
   if (stray && survey.deployed.length === 0)
     refuse(
       `does not exist, and the project no longer mounts its directory ${recordOf(survey, stray.name)?.Path} on node ${stray.node}. Bring the data to this path on ${node}, ${empty}`,

@@ -1,5 +1,6 @@
 /** Finds a project's data under another name where Compose would have it, and another project's data under its name. */
-import { copyCommand, isInPlace, isOfRelativePath, type KnownVolume } from '../project/other-volumes.ts';
+import { isDirectoryName } from '../../syntax/host-directory.ts';
+import { copyCommand, isOfRelativePath, type KnownVolume } from '../project/other-volumes.ts';
 import { isAnonymousVolumeOf, isNamedAfter } from '../project/project.ts';
 import { runsAnywhere } from './project.ts';
 import { localVolumesOf, nameFor, type Source } from './sources.ts';
@@ -57,7 +58,7 @@ function renamedFrom(survey: Survey, source: Source): KnownVolume[] {
 function waysTo(survey: Survey, source: Source, other: KnownVolume): string {
   const isOwn = other.stack === survey.stackName;
   const whose = isOwn ? 'for a path that the project no longer mounts' : `of project ${other.stack}`;
-  const copy = isInPlace(other)
+  const copy = isDirectoryName(other.name)
     ? 'rename the directory on that node too'
     : `copy it with \`${copyCommand(other, nameFor(survey.stackName, source.relative), `--node ${other.node}`)}\``;
   return `volume ${other.name} on node ${other.node}, ${whose}, has data. To continue with that data, ${copy}, or ${isOwn ? 'mount the former path again' : `deploy with -p ${other.stack}`}`;

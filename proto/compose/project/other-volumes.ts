@@ -5,6 +5,7 @@
 import type { Mount, ServiceSpec } from '../../objects/objects.ts';
 import { serviceOption } from '../../options/service-options.ts';
 import { isSlotPin, volumeMountsOf } from '../../options/volume-mounts.ts';
+import { isDirectoryName } from '../../syntax/host-directory.ts';
 import { isAnonymousVolumeOf, isNamedAfter, projectServiceLabel } from './project.ts';
 
 /** A volume with data, with or without a record. */
@@ -82,11 +83,6 @@ export function copyCommand(
   return `${record}shoal volume export ${isMounted ? '--stop ' : ''}${name} - | shoal volume import ${flags} ${to} -`;
 }
 
-/** A volume that stands for a directory of its node. */
-export function isInPlace({ name }: Pick<KnownVolume, 'name'>): boolean {
-  return /\.at-\w{8}$/.test(name);
-}
-
 /** A volume that does not exist yet, and a note about those that it may replace, the likeliest first. */
 export interface NewVolume {
   readonly name: string;
@@ -152,7 +148,7 @@ function withoutSlot(name: string): string {
 function whereabouts(stackName: string, other: KnownVolume, name: string): string {
   const isOwn = other.stack === stackName;
   const ways = [
-    ...(isInPlace(other) ? [] : [`run \`${copyCommand(other, name, '--force')}\``]),
+    ...(isDirectoryName(other.name) ? [] : [`run \`${copyCommand(other, name, '--force')}\``]),
     ...(isOwn ? [] : [`run \`shoal compose down\` and deploy with -p ${other.stack}`]),
   ];
   const whose = isOwn ? 'which the project no longer mounts' : `of project ${other.stack}`;
