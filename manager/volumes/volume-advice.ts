@@ -127,6 +127,10 @@ function withCopy(
   if (!owner || owner.Status.HasLeft)
     return hasData(volume) ? [{ Text: 'join that machine to the cluster' }, ...ways] : [...ways];
   if (state === 'node-down') return [startRemedy(owner), ...ways];
+  if (state === 'missing' && volume.Path) {
+    const Text = `if it was renamed or its disk is not mounted, bring ${volume.Path} back on ${nodeName(owner)}, and no data is lost`;
+    return [{ Text }, ...ways];
+  }
   if (state !== 'replaced') return [...ways];
   const Text = 'if that copy has the right data, use it in place of the lost one';
   return [{ Text, Command: `shoal volume assign ${name} ${reference(owner.ID)}` }, ...ways];

@@ -51,7 +51,10 @@ export const clusterEntry = 'cluster.backup';
 /** Throws 'invalid-argument' for a name that no volume can have, which might lead to another repository. */
 export function volumeRepository(name: string): string {
   if (/^[a-zA-Z0-9][\w.-]{0,254}$/.test(name)) return `volumes/${name}`;
-  throw new ShoalError('invalid-argument', `${JSON.stringify(name)} is not the name of a volume`);
+  throw new ShoalError(
+    'invalid-argument',
+    `${JSON.stringify(name)} is not the name of a volume: "shoal volume ls" lists the names, also those of directories`,
+  );
 }
 
 export class Restic {

@@ -1,5 +1,6 @@
 /** The flags --check and --repair of `volume backup` and `backup upload`, and what these commands say about a check. */
 import type { Command } from 'commander';
+import type { ListedVolume } from '../../../proto/api/volumes.ts';
 import type { BackupState, RequestedCheck } from '../../../proto/objects/volume.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { print, printNote } from '../../output/output.ts';
@@ -18,6 +19,12 @@ export function withCheckFlags(command: Command): Command {
 export function checkOf({ check, repair }: CheckFlags): RequestedCheck | undefined {
   if (repair) return 'repair';
   return check ? 'all' : undefined;
+}
+
+export function warnOfDamage({ Name, Backup }: Pick<ListedVolume, 'Name' | 'Backup'>): void {
+  const damage = Backup?.Check?.Damage?.Message;
+  if (damage)
+    printNote(`Warning: the repository of volume ${Name} is damaged, so restores can fail: ${damage}`);
 }
 
 /** A bad result of a check that was asked for is an error. `owner`: such as "volume db". `command`: makes its backup. */

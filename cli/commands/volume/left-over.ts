@@ -35,7 +35,8 @@ export function leftOverTable(volumes: readonly ListedVolume[], copies: readonly
     ...unused.map((one) => ({
       ...one,
       what: `not mounted by stack ${one.Stack}`,
-      removal: `shoal volume rm ${one.Name}${byHand(one)}`,
+      // The cluster only forgets a directory of the host.
+      removal: `shoal volume rm ${one.Name}${one.Path ? ` # and delete ${one.Path} there` : ''}`,
     })),
     ...copies
       .filter(({ Status }) => Status !== 'in-use')
@@ -51,15 +52,12 @@ function descriptionOf({ Status, KeptUntil }: OtherCopy): string {
   return Status === 'unused' ? 'mounted by no service' : `${Status} copy`;
 }
 
-function removalOf({ Name, Node, IsNodeDown, IsLastResort, ...copy }: OtherCopy): string {
+function removalOf({ Name, Node, IsNodeDown, IsLastResort, Path, Status }: OtherCopy): string {
   if (IsNodeDown) return `(node ${Node} is down)`;
   if (IsLastResort) return '(keep it: the current data is not available)';
-  return copy.Path && copy.Status === 'old'
-    ? `rm -rf ${quoted(copy.Path)} # on node ${Node}`
-    : `shoal volume rm --node ${Node} ${Name}${byHand(copy)}`;
-}
-
-/** The cluster only forgets a directory of the host. */
-function byHand({ Path }: { readonly Path?: string }): string {
-  return Path ? ` # and delete ${Path} there` : '';
+  if (!Path) return `shoal volume rm --node ${Node} ${Name}`;
+  // If the nodes share the path, the copy is the current data.
+  return Status === 'old'
+    ? `rm -rf ${quoted(Path)} # on node ${Node}`
+    : `(delete ${Path} on ${Node}, unless the nodes share it)`;
 }

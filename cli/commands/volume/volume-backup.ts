@@ -13,7 +13,7 @@ import type { StartedOperation } from '../../../proto/volumes/operations.ts';
 import { type Context, collect } from '../../client/command-context.ts';
 import { type Column, type ListOptions, print, printList, printNote } from '../../output/output.ts';
 import { binarySize } from '../../output/value-text.ts';
-import { type CheckFlags, checkOf, reportCheck, withCheckFlags } from './backup-checks.ts';
+import { type CheckFlags, checkOf, reportCheck, warnOfDamage, withCheckFlags } from './backup-checks.ts';
 import { followOperation, progressLine } from './operation-progress.ts';
 import { waitForServices } from './restarted-services.ts';
 import { explainOlderDaemon, getVolume, volumePath } from './volume-requests.ts';
@@ -62,6 +62,8 @@ export function addVolumeBackup(volume: Command, context: Context): void {
         .catch(explainOlderDaemon);
       printList(snapshots, columns, ({ ID }) => shortId(ID), flags);
       if (snapshots.length === 0) printNote(`The backup target has no snapshots of a volume named ${name}.`);
+      // The volume need not exist.
+      await getVolume(context.client(), name).then(warnOfDamage, () => {});
     });
   withWaitFlags(volume.command('restore'), 'restore')
     .description('restore a volume from a backup, or load a dump into it')
@@ -123,5 +125,9 @@ async function restore(context: Context, name: string, wanted: string, flags: Re
       flagsToAdd.length > 0 ? ` To restore the directories too, add ${flagsToAdd.join(' ')}` : '';
     printNote(`Saved at the same time, but not restored: ${LeftOut.join(', ')}.${advice}`);
   }
+  if (Volumes.some(isDirectoryName))
+    printNote(
+      'Files that a directory had before are kept beside it as PATH.old-DATE-TIME. "shoal volume ls" lists them.',
+    );
   if (!flags.detach) await waitForServices(context, Volumes, flags);
 }

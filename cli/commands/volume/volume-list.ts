@@ -7,6 +7,7 @@ import { type InspectFlags, inspect, inspectOptions } from '../../output/inspect
 import { type Column, type ListOptions, printList, printNote } from '../../output/output.ts';
 import { ago, naturalOrder } from '../../output/value-text.ts';
 import { backupText, contentText, copyLines, sizeText } from '../../output/volume-text.ts';
+import { warnOfDamage } from './backup-checks.ts';
 import { leftOverTable } from './left-over.ts';
 import { getOtherCopies, getVolume, getVolumes } from './volume-requests.ts';
 
@@ -36,6 +37,7 @@ export function addList(volume: Command, context: Context): void {
           printNote(
             `Warning: volume ${Name}: ${Problem.Message}. See \`shoal volume inspect --pretty ${Name}\``,
           );
+      volumes.forEach(warnOfDamage);
       // Standard output stays one table, for the programs that read it.
       const leftOver = showsLeftOver && leftOverTable(volumes, copies);
       if (leftOver) printNote(`\n${leftOver}`);

@@ -5,7 +5,7 @@ import { volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import type { Change } from '../../model/change.ts';
 import type { View } from '../../model/view.ts';
 import { volumeNamed } from '../../model/volumes/claims.ts';
-import { nodesWithData, ownerName } from '../../model/volumes/copies.ts';
+import { damageOf, nodesWithData, ownerName } from '../../model/volumes/copies.ts';
 
 export function leftVolumeWarnings(view: View, changes: readonly Change[]): string[] {
   return changes.flatMap((change) =>
@@ -19,7 +19,8 @@ function leftVolumes(before: View, service: Service): string[] {
   const [was, now] = [namedMounts(former), namedMounts(service)];
   return was.flatMap(({ name, isLocal, mount: { Target, ReadOnly } }) => {
     const volume = volumeNamed(before, name);
-    if (!volume || volume.IsReserved || ReadOnly || now.some((one) => one.name === name)) return [];
+    if (!volume || volume.IsReserved || damageOf(before, volume)) return [];
+    if (ReadOnly || now.some((one) => one.name === name)) return [];
     const next = now.find(({ mount }) => mount.Target === Target);
     const isNew =
       next?.isLocal && !volumeNamed(before, next.name) && nodesWithData(before, next.name).length === 0;

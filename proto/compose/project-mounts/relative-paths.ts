@@ -69,6 +69,7 @@ export function decideRelative(survey: Survey, source: Source, parent: Parent | 
     refuse('was sent along by the last deploy, but is missing here. Bring it back, or remove the mount');
   const places = placesOf(survey, source);
   const found = places.filter(({ state }) => hasData(state));
+  requireRecordedData(survey, source, found);
   if (found.length > 0 || hasData(local)) return useData(survey, source, found);
   requireNotRenamed(survey, source);
   requireNoHiddenData(survey, source, places);
@@ -311,7 +312,6 @@ function formerNode(survey: Survey, source: Source, found: readonly Place[]): st
     ...source.uses
       .filter((use) => deployedMounts(survey, [use]).some(({ Source }) => Source?.startsWith(inPlace)))
       .flatMap(({ service }) => deployedNode(survey, service) ?? []),
-    ...directoriesOf(survey, source.relative).map(({ NodeID }) => NodeID),
   ];
   if (ids.length === 0 || found.some(({ host }) => ids.includes(host.id))) return undefined;
   const host = survey.hosts.find(({ id }) => ids.includes(id));
@@ -343,6 +343,23 @@ function importCommand(
   return [...first, `${host ? `ssh ${host.name} ${quoted(tar)}` : tar} | ${command} -`].join(' && ');
 }
 
+/** Once a directory has a record, whatever other machines have at its path is older, such as what a move has left. */
+function requireRecordedData(survey: Survey, source: Source, found: readonly Place[]): void {
+  const [record] = directoriesOf(survey, source.relative);
+  if (!record || found.some(({ host }) => host.id === record.NodeID)) return;
+  const { Name, Path, Node } = record;
+  const host = survey.hosts.find(({ id }) => id === record.NodeID);
+  const others = `\`shoal volume inspect --pretty ${Name}\` shows the ways to continue, with the age of each backup and copy`;
+  if (host?.report.Problem)
+    refuse(
+      `is ${Path} on node ${Node}, which ${host.report.Problem}. Try again when it can be asked. If it is lost, ${others}`,
+    );
+  const [state, node] = host ? ['and is missing there', Node] : ['which has left the cluster', 'NODE'];
+  refuse(
+    `was ${Path} on node ${Node}, ${state}. Bring it back, restore a backup with \`shoal volume restore ${Name} --node ${node} --force\`, or start without data with \`shoal volume assign ${Name} ${node} --empty\`. ${others}`,
+  );
+}
+
 /** Refuses to start empty while data may be where nobody could look. */
 function requireNoHiddenData(survey: Survey, source: Source, places: readonly Place[]): void {
   const { name, inPlace } = volumeNames(survey, source);
@@ -352,16 +369,6 @@ function requireNoHiddenData(survey: Survey, source: Source, places: readonly Pl
   const silent = [...new Set(places.filter(({ state }) => !state).map(({ host }) => host))];
   if (silent.length > 0)
     refuse(`may hold data on a node: ${problemsOf(silent)}. Try again when all nodes can be asked, ${ways}`);
-  const [record] = directoriesOf(survey, source.relative);
-  if (record) {
-    const isRemoved = record.State === 'node-removed';
-    const [state, node] = isRemoved
-      ? ['which has left the cluster', 'NODE']
-      : ['and is missing there', record.Node];
-    refuse(
-      `was ${record.Path} on node ${record.Node}, ${state}. Bring it back, restore a backup with \`shoal volume restore ${record.Name} --node ${node} --force\`, or start without data with \`shoal volume assign ${record.Name} ${node} --empty\``,
-    );
-  }
   const [earlier] = earlierPlaces(survey, source);
   if (earlier)
     refuse(

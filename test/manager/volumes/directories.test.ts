@@ -194,6 +194,8 @@ describe('directories that are used in place', () => {
         await list(),
         /old copy of a directory +rm -rf '\/my shop\/data.old-20260131-093000' # on node h1/,
       );
+      cluster.report('h2', name, { Path: '/my shop/data' });
+      assert.match(await list(), /\(delete \/my shop\/data on h2, unless the nodes share it\)/);
       cluster.report('h1', name, 'none');
       assert.match(
         await list(),

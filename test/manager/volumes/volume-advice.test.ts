@@ -218,6 +218,18 @@ describe('remedies for a volume', function () {
     cluster.markDown('h1');
     assert.match(problem()!.Remedies[1]!, /damaged.*: shoal volume snapshots orders$/);
     assert.deepEqual(commands(), ['shoal volume assign orders h2 --empty']);
+    for (const Command of ['shoal volume snapshots orders --node h2', 'shoal volume ls'])
+      assert.match(
+        await run({ Text: '', Command }),
+        /repository of volume orders is damaged.*a pack is missing/,
+      );
+  });
+
+  it('first advises to bring a missing directory back, which loses no data', async () => {
+    await cluster.create('db', ['orders']);
+    cluster.report('h1', 'orders', 'none');
+    cluster.changeVolume('orders', { Path: '/srv/orders' });
+    assert.match(problem()!.Remedies[0]!, /bring \/srv\/orders back on h1/);
   });
 
   it('offers another copy, and starts empty only on a node without one', async () => {

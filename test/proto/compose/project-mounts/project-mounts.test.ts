@@ -394,6 +394,21 @@ describe('mounts of a Compose project: a directory with a record', () => {
     assert.match(refusal('gone'), /has left the cluster.*restore \S+0badcafe --node NODE --force/);
   });
 
+  it('does not offer the directory that a move has left behind in place of the recorded one', () => {
+    const records = { 'shop_data-d888200a.at-0badcafe': 'h2' };
+    const left: Situation[] = [
+      { local: { '/app/data': { Kind: 'directory' } } },
+      { paths: { h1: { '/app/data': 'directory' } } },
+    ];
+    for (const situation of left) {
+      const refusal = (more: Situation) =>
+        decide({ app: './data:/data' }, { records, ...situation, ...more }).refusal;
+      assert.match(refusal({}), /on node h2, and is missing there.*inspect --pretty \S+0badcafe/);
+      assert.match(refusal({ down: 'h2' }), /on node h2, which is down. Try again.*inspect --pretty/);
+      assert.doesNotMatch(refusal({}) + refusal({ down: 'h2' }), /volume import/);
+    }
+  });
+
   it('looks for a service’s single file on the node of its directory', () => {
     const app = '/srv/data:/data /srv/app.db:/app.db';
     const both = { '/srv/data': 'directory', '/srv/app.db': 'file' } as const;
