@@ -141,7 +141,10 @@ describe('directories of the host as volumes', () => {
     await volumes.create(name, {});
     const paths = async (of = volumes) => (await of.list()).map(({ hostPath }) => hostPath).sort();
     const [, old] = await paths();
-    mock.method(clock, 'after', (_: number, action: () => void) => realClock().after(10, action));
+    // Only the interval of the watch is shortened. A short time limit would end each examination on a busy machine.
+    mock.method(clock, 'after', (ms: number, action: () => void) =>
+      realClock().after(ms === 10_000 ? 10 : ms, action),
+    );
     let stop = () => {};
     const afterChange = async (change: () => void) => {
       await new Promise<void>((resolve) => {
